@@ -1,6 +1,12 @@
 # One release is one site: a data centre, or the witness. See docs/operate/kubernetes.md.
 # `tidemark init --kubernetes` writes the values that are marked "from init". Put the others into a
 # file of your own, which all sites can share.
+#
+# Set a default to null to drop it. An unknown key is refused.
+
+# For the `condition` of a parent chart. With false, the chart renders nothing.
+enabled: true
+# A parent chart's `global` is accepted, and not used.
 
 # From init: the cluster's id, this site's namespace, and those of all sites.
 cluster: ""
@@ -19,19 +25,46 @@ image:
   jobsTag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
+# More of those. In both lists, an entry is NAME or {name: NAME}.
+imagePullSecrets: []
+
+# For every object and pod.
+commonLabels: {}
+commonAnnotations: {}
 
 # With "required", no two nodes of a centre share a machine, and with "zones" no two share a zone.
 # "preferred" is for a trial.
 spread: required
 # The user and group of every pod. With null, the platform must assign them.
 userId: 10001
-# For every pod.
-nodeSelector: {}
-tolerations: []
-priorityClassName: ""
-podAnnotations: {}
 
-# For every volume. Empty selects the default class. The storage must honour fsync.
+# The pod settings, down to storageClass. Here they apply to every pod. Write them under `node`,
+# `witness`, `portal`, `jobs` or one job for those pods alone: a map then adds to the one above it,
+# and anything else replaces it. There, `annotations` also annotates the StatefulSet, or the CronJob
+# and its Jobs.
+podLabels: {}
+podAnnotations: {}
+nodeSelector: {}
+# Adds to the rules of `spread`.
+affinity: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+runtimeClassName: ""
+schedulerName: ""
+hostAliases: []
+dnsConfig: {}
+# Overrides userId, but cannot make a pod root or unconfined.
+podSecurityContext: {}
+# A section's account replaces this one as a whole.
+serviceAccount:
+  create: false
+  # Default, if it is created: tidemark, or for a section a name such as tidemark-jobs-backup.
+  name: ""
+  annotations: {}
+  # Whether the pods get a token for the Kubernetes API. tidemark needs none.
+  automount: false
+# For the pods' volumes. Empty selects the default class. The storage must honour fsync.
 storageClass: ""
 
 # Each node and the witness have a Service. Its type is ClusterIP if the host is a Service's name,
@@ -59,7 +92,8 @@ networkPolicy:
 
 node:
   storage: 50Gi
-  # A node starts one hashing thread for each CPU of its limit. The memory must hold them.
+  # A node starts one hashing thread for each CPU of its limit, or without one, of its machine. The
+  # memory must hold them.
   resources:
     requests: {cpu: 2, memory: 4Gi}
     limits: {cpu: 2, memory: 4Gi}
@@ -91,7 +125,7 @@ portal:
   ingress:
     enabled: false
     className: ""
-    # The Secret with the certificate for the portal's public name.
+    # The Secret with the certificate for the portal's public name. Empty selects the controller's own.
     tlsSecret: portal-tls
     annotations: {}
   # For other files that portal.toml names, such as a logo.

@@ -7,16 +7,35 @@ app.kubernetes.io/component: {{ index . 1 }}
 tidemark/cluster: {{ (first .).Values.cluster | quote }}
 {{- end }}
 
-{{/* (root, "small" or "debian", resources): the image, and the restricted pod standard. */}}
+{{/* (root, component, name, annotations...): the metadata of an object. */}}
+{{- define "tidemark.metadata" -}}
+{{- $values := (first .).Values -}}
+metadata:
+  name: {{ index . 2 | quote }}
+  labels: {{ include "tidemark.strings" (list $values.commonLabels (include "tidemark.labels" . | fromYaml)) }}
+  annotations: {{ include "tidemark.strings" (prepend (slice . 3) $values.commonAnnotations) }}
+{{- end }}
+
+{{/* (root, component, settings, further labels, further annotations): the fields of a pod's metadata. */}}
+{{- define "tidemark.podMetadata" -}}
+{{- $values := (first .).Values }}
+{{- $settings := index . 2 -}}
+labels: {{ include "tidemark.strings" (list $values.commonLabels $settings.podLabels (include "tidemark.labels" . | fromYaml) (index . 3)) }}
+annotations: {{ include "tidemark.strings" (list $values.commonAnnotations $settings.podAnnotations (index . 4)) }}
+{{- end }}
+
+{{/* (root, "small" or "debian", section): the image, and the restricted pod standard. */}}
 {{- define "tidemark.container" -}}
 {{- $image := (first .).Values.image }}
-{{- $tag := $image.tag | default (first .).Chart.AppVersion }}
+{{- $tag := $image.tag | default (first .).Chart.AppVersion | include "tidemark.text" }}
 {{- if eq (index . 1) "debian" }}
-{{- $tag = $image.jobsTag | default (printf "%s-debian" ($tag | splitList "@" | first | trimSuffix "-debian")) }}
+{{- $tag = $image.jobsTag | default (printf "%s-debian" ($tag | splitList "@" | first | trimSuffix "-debian")) | include "tidemark.text" }}
 {{- end -}}
 image: "{{ $image.repository }}:{{ $tag }}"
-imagePullPolicy: {{ $image.pullPolicy }}
-resources: {{ toJson (index . 2) }}
+{{- with $image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
+resources: {{ include "tidemark.resources" (list (first .) (last .)) }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
   allowPrivilegeEscalation: false
@@ -24,72 +43,97 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{/* (root) */}}
+{{/* (root, component, settings, spread): the fields of a pod's spec. An empty spread means none. */}}
 {{- define "tidemark.pod" -}}
-{{- $values := (first .).Values -}}
-automountServiceAccountToken: false
+{{- $values := (first .).Values }}
+{{- $settings := index . 2 }}
+{{- $security := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") "fsGroupChangePolicy" "OnRootMismatch" }}
+{{- with $values.userId }}
+{{- $_ := merge $security (dict "runAsUser" . "runAsGroup" . "fsGroup" .) }}
+{{- end }}
+{{- range $key, $value := $settings.podSecurityContext }}
+{{- $_ := set $security $key $value }}
+{{- end -}}
+automountServiceAccountToken: {{ ($settings.serviceAccount).automount | default false }}
+{{- with ($settings.serviceAccount).name }}
+serviceAccountName: {{ quote . }}
+{{- end }}
 enableServiceLinks: false
 # A node gives itself 30 s to stop.
 terminationGracePeriodSeconds: 45
-securityContext:
-  runAsNonRoot: true
-  seccompProfile: {type: RuntimeDefault}
-  fsGroupChangePolicy: OnRootMismatch
-  {{- with $values.userId }}
-  runAsUser: {{ int64 . }}
-  runAsGroup: {{ int64 . }}
-  fsGroup: {{ int64 . }}
-  {{- end }}
-{{- range $key := list "nodeSelector" "tolerations" "priorityClassName" }}
-{{- with get $values $key }}
+securityContext: {{ toJson $security }}
+{{- with $settings.nodeSelector }}
+nodeSelector: {{ include "tidemark.strings" (list .) }}
+{{- end }}
+{{- range $key := list "tolerations" "topologySpreadConstraints" "hostAliases" "dnsConfig" "priorityClassName" "runtimeClassName" "schedulerName" }}
+{{- with get $settings $key }}
 {{ $key }}: {{ toJson . }}
 {{- end }}
 {{- end }}
-{{- with $values.image.pullSecrets }}
+{{- $affinity := deepCopy $settings.affinity }}
+{{- if last . }}
+{{- $apart := $affinity.podAntiAffinity | default dict }}
+{{- range $key, $terms := include "tidemark.spread" . | fromYaml }}
+{{- $_ := set $apart $key (concat $terms (get $apart $key | default list)) }}
+{{- end }}
+{{- $_ := set $affinity "podAntiAffinity" $apart }}
+{{- end }}
+{{- with $affinity }}
+affinity: {{ toJson . }}
+{{- end }}
+{{- with concat ($values.image.pullSecrets | default list) ($values.imagePullSecrets | default list) }}
 imagePullSecrets:
   {{- range . }}
-  - name: {{ quote . }}
+  - {{ ternary (dict "name" .) . (kindIs "string" .) | toJson }}
   {{- end }}
 {{- end }}
 {{- end }}
 
-{{/* (root, component, spread): prefers another machine and another zone for each pod, and may demand
-     one. Spread constraints would do nothing on machines without a zone label. */}}
+{{/* (root, component, ..., spread): prefers another machine and another zone for each pod, and may
+     demand one. Spread constraints would do nothing on machines without a zone label. */}}
 {{- define "tidemark.spread" -}}
 {{- $keys := dict "required" "kubernetes.io/hostname" "zones" "topology.kubernetes.io/zone" -}}
-affinity:
-  podAntiAffinity:
-    preferredDuringSchedulingIgnoredDuringExecution:
-      {{- range $key := $keys }}
-      - weight: 100
-        podAffinityTerm:
-          topologyKey: {{ $key }}
-          labelSelector:
-            matchLabels: {{- include "tidemark.labels" $ | nindent 14 }}
-      {{- end }}
-    {{- with get $keys (index . 2) }}
-    requiredDuringSchedulingIgnoredDuringExecution:
-      - topologyKey: {{ . }}
-        labelSelector:
-          matchLabels: {{- include "tidemark.labels" $ | nindent 12 }}
-    {{- end }}
+preferredDuringSchedulingIgnoredDuringExecution:
+  {{- range $key := $keys }}
+  - weight: 100
+    podAffinityTerm:
+      topologyKey: {{ $key }}
+      labelSelector:
+        matchLabels: {{- include "tidemark.labels" $ | nindent 10 }}
+  {{- end }}
+{{- with get $keys (last .) }}
+requiredDuringSchedulingIgnoredDuringExecution:
+  - topologyKey: {{ . }}
+    labelSelector:
+      matchLabels: {{- include "tidemark.labels" $ | nindent 8 }}
+{{- end }}
 {{- end }}
 
-{{/* (root, component, name): the start of a StatefulSet's spec, up to its pod's spec. */}}
+{{/* (root, component, name, spread): a StatefulSet, up to the containers of its pod. */}}
 {{- define "tidemark.statefulSet" -}}
-serviceName: {{ index . 2 }}
-# No pod waits for another: a node is not ready until it has a quorum.
-podManagementPolicy: Parallel
-# `helm upgrade` restarts nothing. The script `restart` replaces the pods in a safe order.
-updateStrategy: {type: OnDelete}
-selector:
-  matchLabels: {tidemark/member: {{ index . 2 }}}
-template:
-  metadata:
-    labels:
-      {{- include "tidemark.labels" . | nindent 6 }}
-      tidemark/member: {{ index . 2 }}
-    annotations: {{ toJson (first .).Values.podAnnotations }}
+{{- $root := first . }}
+{{- $component := index . 1 }}
+{{- $name := index . 2 }}
+{{- $settings := include "tidemark.settings" (list $root $component) | fromJson -}}
+apiVersion: apps/v1
+kind: StatefulSet
+{{ include "tidemark.metadata" (list $root $component $name $settings.annotations) }}
+spec:
+  {{- /* The others keep the default of 1, so that an upgrade starts no node that you have stopped. */}}
+  {{- with (get $root.Values $component).replicas }}
+  replicas: {{ . }}
+  {{- end }}
+  serviceName: {{ $name }}
+  # No pod waits for another: a node is not ready until it has a quorum.
+  podManagementPolicy: Parallel
+  # `helm upgrade` restarts nothing. The script `restart` replaces the pods in a safe order.
+  updateStrategy: {type: OnDelete}
+  selector:
+    matchLabels: {tidemark/member: {{ $name }}}
+  template:
+    metadata: {{- include "tidemark.podMetadata" (list $root $component $settings (dict "tidemark/member" $name) dict) | nindent 6 }}
+    spec:
+      {{- include "tidemark.pod" (list $root $component $settings (last .)) | nindent 6 }}
 {{- end }}
 
 {{/* The probes of a node or the witness. */}}
@@ -129,22 +173,20 @@ readinessProbe:
       {{- end }}
 {{- end }}
 
-{{/* (root, component, name, size) */}}
+{{/* (root, component, name, size, sections...) */}}
 {{- define "tidemark.claim" }}
+{{- $sections := slice . 4 }}
+{{- include "tidemark.validateSize" (list (append $sections "storage" | join ".") (index . 3)) }}
+{{- $kept := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" }}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata:
-  name: {{ index . 2 }}
-  labels: {{- include "tidemark.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/resource-policy: keep
-    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+{{ include "tidemark.metadata" (list (first .) (index . 1) (index . 2) $kept) }}
 spec:
   accessModes: [ReadWriteOnce]
-  {{- with (first .).Values.storageClass }}
+  {{- with (include "tidemark.settings" (prepend $sections (first .)) | fromJson).storageClass }}
   storageClassName: {{ quote . }}
   {{- end }}
   resources:
-    requests: {storage: {{ index . 3 }}}
+    requests: {storage: {{ include "tidemark.text" (index . 3) | quote }}}
 {{- end }}

@@ -1,21 +1,28 @@
+{{/* (root): the lists of `networkPolicy`, as JSON. A missing one is empty. */}}
+{{- define "tidemark.sources" }}
+{{- $sources := dict }}
+{{- range list "sites" "clients" "operators" "monitoring" "ingress" }}
+{{- $_ := set $sources . (get $.Values.networkPolicy . | default list) }}
+{{- end }}
+{{- toJson $sources }}
+{{- end }}
+
 {{/* (root, component, name, host, ports by name): the Service of a node or the witness. Its address
      outlives the pod's, so no peer depends on a DNS cache. */}}
 {{- define "tidemark.service" }}
 {{- $values := (first .).Values }}
 {{- $host := index . 3 }}
 {{- $isInternal := regexMatch "^[^.]+\\.[^.]+\\.svc(\\.|$)" $host }}
-{{- $type := $values.service.type | default (ternary "ClusterIP" "LoadBalancer" $isInternal) }}
+{{- $type := ($values.service).type | default (ternary "ClusterIP" "LoadBalancer" $isInternal) }}
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ index . 2 }}
-  labels: {{- include "tidemark.labels" . | nindent 4 }}
-  annotations: {{ toJson $values.service.annotations | replace "HOST" $host }}
+{{- $annotations := include "tidemark.strings" (list ($values.service).annotations) | replace "HOST" $host | fromJson }}
+{{ include "tidemark.metadata" (list (first .) (index . 1) (index . 2) $annotations) }}
 spec:
   type: {{ $type }}
   {{- if eq $type "LoadBalancer" }}
-  {{- $policy := $values.networkPolicy }}
+  {{- $policy := include "tidemark.sources" (first .) | fromJson }}
   {{- if not (join " " $policy.sites | contains "/") }}
   {{- fail (printf "networkPolicy.sites: %s is behind a load balancer, so list the address ranges from which the sites reach it" $host) }}
   {{- end }}

@@ -15,21 +15,23 @@
 {{- if and .Values.portal.enabled (not .Values.portal.url) }}
 {{- fail "portal.enabled: this site has no portal's Secret; `tidemark init --portal-url` writes one for each centre" }}
 {{- end }}
-{{- if and .Values.portal.ingress.enabled .Values.networkPolicy.enabled (not .Values.networkPolicy.ingress) }}
+{{- if and (.Values.portal.ingress).enabled .Values.networkPolicy.enabled (not .Values.networkPolicy.ingress) }}
 {{- fail "networkPolicy.ingress: name the ingress controller's namespace, or it cannot reach the portal" }}
 {{- end }}
-{{- if and .Values.monitoring.enabled .Values.networkPolicy.enabled (not .Values.networkPolicy.monitoring) }}
+{{- if and (.Values.monitoring).enabled .Values.networkPolicy.enabled (not .Values.networkPolicy.monitoring) }}
 {{- fail "networkPolicy.monitoring: name the namespace of Prometheus, or it cannot scrape the nodes" }}
 {{- end }}
 
-{{- $limits := .Values.node.resources.limits }}
-{{- $cpu := toString $limits.cpu }}
-{{- $threads := divf (trimSuffix "m" $cpu) (ternary 1000 1 (hasSuffix "m" $cpu)) | floor | int }}
-{{- if lt $threads 1 }}
+{{- $resources := include "tidemark.resources" (list . "node") | fromJson }}
+{{- $cpus := include "tidemark.number" $resources.limits.cpu | float64 }}
+{{- if and $cpus (lt $cpus 1.0) }}
 {{- fail "node.resources.limits.cpu: a node needs at least 1, because a throttled one misses heartbeats" }}
 {{- end }}
+{{- /* Without a limit, a node sees every CPU of its machine, which has at least the requested ones. */}}
+{{- $threads := $cpus | default (include "tidemark.number" $resources.requests.cpu) | floor | max 1 }}
+{{- $memory := include "tidemark.number" $resources.limits.memory | float64 }}
 {{- $needed := add 384 (mul 19 $threads) }}
-{{- if lt (mul (regexFind "[0-9]+" $limits.memory) (ternary 1024 1 (hasSuffix "Gi" $limits.memory))) $needed }}
+{{- if and $memory (lt $memory (mulf $needed 0x1p20)) }}
 {{- fail (printf "node.resources.limits.memory: a node with %d hashing threads needs at least %dMi, and more for its accounts" $threads $needed) }}
 {{- end }}
 

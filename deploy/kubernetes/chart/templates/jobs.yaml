@@ -8,11 +8,11 @@
 {{- $folder := "/var/lib/tidemark" }}
 {{- $env := dict "TIDEMARK_PROFILE" (printf "/etc/tidemark/%s/scripts/%s.profile.toml" $name $name) }}
 {{- $hasVolume := or $job.storage $job.existingClaim }}
-{{- include "tidemark.pod" . }}
+{{- include "tidemark.pod" (list $root "job" (include "tidemark.settings" (list $root "jobs" $name) | fromJson) "") }}
 restartPolicy: Never
 containers:
   - name: {{ $name }}
-    {{- include "tidemark.container" (list $root "debian" $root.Values.jobs.resources) | nindent 4 }}
+    {{- include "tidemark.container" (list $root "debian" "jobs") | nindent 4 }}
     workingDir: {{ $folder }}
     {{- if eq $name "backup" }}
     {{- $_ := merge $env (dict "TIDEMARK_BACKUP_TO" $folder "STATE_DIRECTORY" $folder) }}
@@ -61,46 +61,49 @@ volumes:
   {{- end }}
 {{- end }}
 
+{{- /* (root, component, settings): the metadata of each Job that a CronJob starts. */}}
+{{- define "tidemark.jobMetadata" -}}
+{{- $metadata := (include "tidemark.metadata" (list (first .) (index . 1) "" (last .).annotations) | fromYaml).metadata -}}
+metadata: {{ omit $metadata "name" | toJson }}
+{{- end }}
+
 {{- range $name, $seconds := dict "drill" 3600 "backup" 3300 "archive" 43200 }}
 {{- $job := get $.Values.jobs $name }}
-{{- if $job.enabled }}
+{{- if and (include "tidemark.isEnabled" $) $job.enabled }}
+{{- $settings := include "tidemark.settings" (list $ "jobs" $name) | fromJson }}
 {{- if and $job.storage (not $job.existingClaim) }}
-{{- include "tidemark.claim" (list $ "job" $name $job.storage) }}
+{{- include "tidemark.claim" (list $ "job" $name $job.storage "jobs" $name) }}
 {{- end }}
 ---
 apiVersion: batch/v1
 kind: CronJob
-metadata:
-  name: {{ $name }}
-  labels: {{- include "tidemark.labels" (list $ "job") | nindent 4 }}
+{{ include "tidemark.metadata" (list $ "job" $name $settings.annotations) }}
 spec:
   schedule: {{ quote $job.schedule }}
-  timeZone: {{ quote $.Values.jobs.timeZone }}
+  {{- with $.Values.jobs.timeZone }}
+  timeZone: {{ quote . }}
+  {{- end }}
   concurrencyPolicy: Forbid
   startingDeadlineSeconds: 3000
-  jobTemplate:
+  jobTemplate: {{- include "tidemark.jobMetadata" (list $ "job" $settings) | nindent 4 }}
     spec:
       # A retry would hide a failed drill. The next run continues an archive.
       backoffLimit: 0
       activeDeadlineSeconds: {{ $seconds }}
       template:
-        metadata:
-          labels: {{- include "tidemark.labels" (list $ "job") | nindent 12 }}
-          annotations: {{ toJson $.Values.podAnnotations }}
+        metadata: {{- include "tidemark.podMetadata" (list $ "job" $settings dict dict) | nindent 10 }}
         spec: {{- include "tidemark.job" (list $ $name) | nindent 10 }}
-{{- end }}
-{{- end }}
-
-{{- if .Values.jobs.drill.enabled }}
+{{- if eq $name "drill" }}
 ---
 # `helm test` runs one shadow drill.
 apiVersion: v1
 kind: Pod
 metadata:
   name: drill-test
-  labels: {{- include "tidemark.labels" (list $ "job") | nindent 4 }}
-  annotations: {{ merge (dict "helm.sh/hook" "test") .Values.podAnnotations | toJson }}
+  {{- include "tidemark.podMetadata" (list $ "job" $settings dict (dict "helm.sh/hook" "test")) | nindent 2 }}
 spec:
   activeDeadlineSeconds: 3600
   {{- include "tidemark.job" (list $ "drill") | nindent 2 }}
+{{- end }}
+{{- end }}
 {{- end }}

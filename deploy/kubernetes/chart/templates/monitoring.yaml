@@ -1,17 +1,20 @@
 {{- /* Resources for the Prometheus Operator. The alert rules expect one job for a whole cluster. */}}
 {{- with .Values.monitoring }}
-{{- if and .enabled $.Values.nodes }}
+{{- if and (include "tidemark.isEnabled" $) .enabled $.Values.nodes }}
 {{- $job := printf "tidemark-%s" (trunc 8 $.Values.cluster) }}
+{{- $labels := include "tidemark.strings" (list $.Values.commonLabels .labels) }}
+{{- $annotations := include "tidemark.strings" (list $.Values.commonAnnotations) }}
 # Fixed targets, so that a missing pod and the other centre's nodes raise alerts too.
 apiVersion: monitoring.coreos.com/v1alpha1
 kind: ScrapeConfig
 metadata:
   name: nodes
-  labels: {{ toJson .labels }}
+  labels: {{ $labels }}
+  annotations: {{ $annotations }}
 spec:
   scrapeInterval: 15s
   staticConfigs:
-    - targets: {{ toJson .targets }}
+    - targets: {{ .targets | default list | toJson }}
   relabelings:
     - {action: replace, targetLabel: job, replacement: {{ $job }}}
 {{- if $.Values.portal.enabled }}
@@ -22,7 +25,8 @@ apiVersion: monitoring.coreos.com/v1alpha1
 kind: ScrapeConfig
 metadata:
   name: portal
-  labels: {{ toJson .labels }}
+  labels: {{ $labels }}
+  annotations: {{ $annotations }}
 spec:
   scrapeInterval: 15s
   staticConfigs:
@@ -37,7 +41,8 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: portal
-  labels: {{ toJson .labels }}
+  labels: {{ $labels }}
+  annotations: {{ $annotations }}
 spec:
   namespaceSelector:
     matchNames: {{ toJson $.Values.siteNamespaces }}
@@ -56,7 +61,8 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: tidemark
-  labels: {{ toJson .labels }}
+  labels: {{ $labels }}
+  annotations: {{ $annotations }}
 spec:
   groups: {{ (fromYaml .rules).groups | required "monitoring.rules: pass alerts.yml with --set-file" | toJson }}
 {{- end }}

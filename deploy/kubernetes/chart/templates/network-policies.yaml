@@ -1,23 +1,20 @@
 {{- /* Who may connect to each listener. Outgoing connections are not limited. */}}
-{{- with .Values.networkPolicy }}
-{{- if .enabled }}
-{{- $policy := . }}
+{{- if and (include "tidemark.isEnabled" .) .Values.networkPolicy.enabled }}
+{{- $policy := include "tidemark.sources" . | fromJson }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata:
-  name: deny-others
+{{ include "tidemark.metadata" (list $ "policy" "deny-others") }}
 spec:
   podSelector:
     matchLabels: {app.kubernetes.io/name: tidemark}
   policyTypes: [Ingress]
-{{- $hasPortalRules := and $.Values.portal.enabled (or .ingress .monitoring) }}
+{{- $hasPortalRules := and $.Values.portal.enabled (or $policy.ingress $policy.monitoring) }}
 {{- range $component, $isHere := dict "node" $.Values.nodes "witness" $.Values.witness.enabled "portal" $hasPortalRules }}
 {{- if $isHere }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata:
-  name: {{ $component }}
+{{ include "tidemark.metadata" (list $ $component $component) }}
 spec:
   podSelector:
     matchLabels: {{- include "tidemark.labels" (list $ $component) | nindent 6 }}
@@ -36,7 +33,6 @@ spec:
     {{- include "tidemark.allow" (list $ (list "metrics") list $policy.sites) }}
     {{- end }}
     {{- include "tidemark.allow" (list $ (list "health" "metrics") list $policy.monitoring) }}
-{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -1,4 +1,5 @@
 {{- /* Each node has a StatefulSet of its own, so that its pod mounts only its own Secret. */}}
+{{- if and (include "tidemark.isEnabled" .) .Values.nodes }}
 {{- range .Values.nodes }}
 {{- $name := printf "node-%d" (int .id) }}
 {{- $ports := dict }}
@@ -7,23 +8,13 @@
 {{- $_ := set $ports $listener (add $first $offset) }}
 {{- end }}
 {{- include "tidemark.service" (list $ "node" $name .host $ports) }}
-{{- include "tidemark.claim" (list $ "node" $name $.Values.node.storage) }}
+{{- include "tidemark.claim" (list $ "node" $name $.Values.node.storage "node") }}
 ---
-apiVersion: apps/v1
-kind: StatefulSet
-metadata:
-  name: {{ $name }}
-  labels: {{- include "tidemark.labels" (list $ "node") | nindent 4 }}
-spec:
-  # `replicas` is left at its default of 1, so that an upgrade starts no node that you have stopped.
-  {{- include "tidemark.statefulSet" (list $ "node" $name) | nindent 2 }}
-    spec:
-      {{- include "tidemark.pod" (list $) | nindent 6 }}
-      {{- include "tidemark.spread" (list $ "node" $.Values.spread) | nindent 6 }}
+{{ include "tidemark.statefulSet" (list $ "node" $name $.Values.spread) }}
       {{- if $.Values.restored }}
       initContainers:
         - name: restore
-          {{- include "tidemark.container" (list $ "debian" $.Values.node.resources) | nindent 10 }}
+          {{- include "tidemark.container" (list $ "debian" "node") | nindent 10 }}
           workingDir: /var/lib/tidemark
           command:
             - /bin/sh
@@ -39,9 +30,9 @@ spec:
       {{- end }}
       containers:
         - name: node
-          {{- include "tidemark.container" (list $ "small" $.Values.node.resources) | nindent 10 }}
+          {{- include "tidemark.container" (list $ "small" "node") | nindent 10 }}
           args: [serve, --config, /etc/tidemark/node/node.toml]
-          env: {{ toJson $.Values.node.extraEnv }}
+          env: {{ $.Values.node.extraEnv | default list | toJson }}
           ports:
             {{- range $listener, $port := $ports }}
             - {name: {{ $listener }}, containerPort: {{ $port }}}
@@ -70,12 +61,11 @@ spec:
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: nodes
-  labels: {{- include "tidemark.labels" (list $ "node") | nindent 4 }}
+{{ include "tidemark.metadata" (list $ "node" "nodes") }}
 spec:
   # One node may be evicted, if a quorum remains. `maxUnavailable` would not count a missing pod.
   minAvailable: {{ max (sub . 1) (add1 (div . 2)) }}
   selector:
     matchLabels: {{- include "tidemark.labels" (list $ "node") | nindent 6 }}
+{{- end }}
 {{- end }}

@@ -1,23 +1,12 @@
 {{- with .Values.portal }}
-{{- if .enabled }}
-{{- $labels := include "tidemark.labels" (list $ "portal") }}
+{{- if and (include "tidemark.isEnabled" $) .enabled }}
 # The portal has no state. It is a StatefulSet so that it is upgraded after the nodes, not at once.
-apiVersion: apps/v1
-kind: StatefulSet
-metadata:
-  name: portal
-  labels: {{- $labels | nindent 4 }}
-spec:
-  replicas: {{ .replicas }}
-  {{- include "tidemark.statefulSet" (list $ "portal" "portal") | nindent 2 }}
-    spec:
-      {{- include "tidemark.pod" (list $) | nindent 6 }}
-      {{- include "tidemark.spread" (list $ "portal" "preferred") | nindent 6 }}
+{{ include "tidemark.statefulSet" (list $ "portal" "portal" "preferred") }}
       containers:
         - name: portal
-          {{- include "tidemark.container" (list $ "small" .resources) | nindent 10 }}
+          {{- include "tidemark.container" (list $ "small" "portal") | nindent 10 }}
           args: [portal, --config, /etc/tidemark/portal/portal.toml]
-          env: {{ toJson .extraEnv }}
+          env: {{ .extraEnv | default list | toJson }}
           ports:
             - {name: pages, containerPort: 8400}
             - {name: health, containerPort: 8402}
@@ -54,9 +43,7 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  name: portal
-  labels: {{- $labels | nindent 4 }}
+{{ include "tidemark.metadata" (list $ "portal" "portal") }}
 spec:
   selector: {tidemark/member: portal}
   ports:
@@ -66,29 +53,27 @@ spec:
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: portal
-  labels: {{- $labels | nindent 4 }}
+{{ include "tidemark.metadata" (list $ "portal" "portal") }}
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
-    matchLabels: {{- $labels | nindent 6 }}
-{{- if .ingress.enabled }}
+    matchLabels: {{- include "tidemark.labels" (list $ "portal") | nindent 6 }}
+{{- if (.ingress).enabled }}
 {{- $host := (urlParse .url).hostname }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
-metadata:
-  name: portal
-  labels: {{- $labels | nindent 4 }}
-  annotations: {{ toJson .ingress.annotations }}
+{{ include "tidemark.metadata" (list $ "portal" "portal" .ingress.annotations) }}
 spec:
   {{- with .ingress.className }}
   ingressClassName: {{ quote . }}
   {{- end }}
   tls:
-    - {hosts: [{{ quote $host }}], secretName: {{ quote .ingress.tlsSecret }}}
+    - hosts: [{{ quote $host }}]
+      {{- with .ingress.tlsSecret }}
+      secretName: {{ quote . }}
+      {{- end }}
   rules:
     - host: {{ quote $host }}
       http:

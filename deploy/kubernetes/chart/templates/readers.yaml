@@ -2,30 +2,27 @@
        It has no key. Its CronJob never runs: it is the template for `kubectl create job --from`. */}}
 {{- range $name := list "drill" "backup" "archive" }}
 {{- $job := get $.Values.jobs $name }}
-{{- if and $job.enabled (or $job.storage $job.existingClaim) }}
+{{- if and (include "tidemark.isEnabled" $) $job.enabled (or $job.storage $job.existingClaim) }}
+{{- $settings := include "tidemark.settings" (list $ "jobs" $name) | fromJson }}
 ---
 apiVersion: batch/v1
 kind: CronJob
-metadata:
-  name: {{ $name }}-files
-  labels: {{- include "tidemark.labels" (list $ "reader") | nindent 4 }}
+{{ include "tidemark.metadata" (list $ "reader" (print $name "-files") $settings.annotations) }}
 spec:
   suspend: true
   schedule: "@yearly"
-  jobTemplate:
+  jobTemplate: {{- include "tidemark.jobMetadata" (list $ "reader" $settings) | nindent 4 }}
     spec:
       backoffLimit: 0
       ttlSecondsAfterFinished: 0
       template:
-        metadata:
-          labels: {{- include "tidemark.labels" (list $ "reader") | nindent 12 }}
-          annotations: {{ toJson $.Values.podAnnotations }}
+        metadata: {{- include "tidemark.podMetadata" (list $ "reader" $settings dict dict) | nindent 10 }}
         spec:
-          {{- include "tidemark.pod" (list $) | nindent 10 }}
+          {{- include "tidemark.pod" (list $ "reader" $settings "") | nindent 10 }}
           restartPolicy: Never
           containers:
             - name: files
-              {{- include "tidemark.container" (list $ "debian" $.Values.jobs.resources) | nindent 14 }}
+              {{- include "tidemark.container" (list $ "debian" "jobs") | nindent 14 }}
               workingDir: /var/lib/tidemark
               command: [/bin/sh, -c, "trap exit TERM; sleep 1800 & wait"]
               volumeMounts:

@@ -1,24 +1,17 @@
 {{- /* Helm renders this file first, for every site. */}}
+{{- if include "tidemark.isEnabled" . }}
 {{- include "tidemark.validate" . }}
 {{- with .Values.witness }}
 {{- if .enabled }}
 {{- $ports := dict "peer" (int .port) "health" (add1 .port) }}
 {{- include "tidemark.service" (list $ "witness" "witness" .host $ports) }}
-{{- include "tidemark.claim" (list $ "witness" "witness" .storage) }}
+{{- include "tidemark.claim" (list $ "witness" "witness" .storage "witness") }}
 ---
 # It has no disruption budget: two healthy centres serve without it.
-apiVersion: apps/v1
-kind: StatefulSet
-metadata:
-  name: witness
-  labels: {{- include "tidemark.labels" (list $ "witness") | nindent 4 }}
-spec:
-  {{- include "tidemark.statefulSet" (list $ "witness" "witness") | nindent 2 }}
-    spec:
-      {{- include "tidemark.pod" (list $) | nindent 6 }}
+{{ include "tidemark.statefulSet" (list $ "witness" "witness" "") }}
       containers:
         - name: witness
-          {{- include "tidemark.container" (list $ "small" .resources) | nindent 10 }}
+          {{- include "tidemark.container" (list $ "small" "witness") | nindent 10 }}
           args: [witness, serve, --config, /etc/tidemark/witness/witness.toml]
           ports:
             {{- range $listener, $port := $ports }}
@@ -33,5 +26,6 @@ spec:
         {{- include "tidemark.volumes" (list $ "witness" (list "witness.toml" "witness.key" "anchors/peer.pem")) | nindent 8 }}
         - name: data
           persistentVolumeClaim: {claimName: witness}
+{{- end }}
 {{- end }}
 {{- end }}
