@@ -78,6 +78,13 @@ spec:
     - host: {{ quote $host }}
       http:
         paths:
+          # Only proxies may call this path. An Ingress has no way to refuse one, so it goes to the
+          # health listener, which returns 404. A Service without pods would not do: Traefik drops
+          # such a rule, and uses the next.
+          - path: /forward-auth
+            pathType: Prefix
+            backend:
+              service: {name: portal, port: {name: health}}
           - path: /
             pathType: Prefix
             backend:
