@@ -39,9 +39,9 @@ spread: required
 userId: 10001
 
 # The pod settings, down to storageClass. Here they apply to every pod. Write them under `node`,
-# `witness`, `portal`, `jobs` or one job for those pods alone: a map then adds to the one above it,
-# and anything else replaces it. There, `annotations` also annotates the StatefulSet, or the CronJob
-# and its Jobs.
+# `witness`, `portal`, `balancer`, `jobs` or one job for those pods alone: a map then adds to the one
+# above it, and anything else replaces it. There, `annotations` also annotates the StatefulSet, the
+# Deployment, or the CronJob and its Jobs.
 podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
@@ -81,13 +81,13 @@ networkPolicy:
   enabled: true
   # The addresses from which the pods of all three sites reach a load balancer.
   sites: []
-  # Front ends, back ends and their load balancers.
+  # Front ends, back ends and their own load balancers. Nobody else may call the chart's balancer.
   clients: []
   # Operators and scripts. `kubectl port-forward` needs no entry.
   operators: []
   # Prometheus.
   monitoring: []
-  # The ingress controller, for the portal.
+  # The ingress controller, and proxies that call /forward-auth/, for the portal.
   ingress: []
 
 node:
@@ -133,6 +133,24 @@ portal:
   extraVolumeMounts: []
   extraEnv: []
 
+# HAProxy in each centre, behind the Service `balancer`. It leads to whichever centre is serving.
+balancer:
+  enabled: false
+  # Required: an image with `haproxy` on its PATH, such as registry.example.net/haproxy:2.6.
+  image: ""
+  replicas: 2
+  # For each pod. A connection takes up to 40 KiB of memory, and two open files.
+  maxConnections: 4000
+  resources:
+    requests: {cpu: 100m, memory: 64Mi}
+    limits: {cpu: 1, memory: 256Mi}
+  service:
+    # LoadBalancer, for clients outside this Kubernetes cluster.
+    type: ClusterIP
+    annotations: {}
+# The balancer appends this to names that end in .svc.
+clusterDomain: cluster.local
+
 jobs:
   # From init: the zone of the schedules, and each job's `enabled`.
   timeZone: Etc/UTC
@@ -173,7 +191,7 @@ monitoring:
   enabled: false
   # The labels by which your Prometheus selects them.
   labels: {}
-  # From init: the metrics listeners of both centres' nodes.
+  # From init: the metrics listeners of both centres' nodes. The balancer finds the nodes here too.
   targets: []
   # The text of alerts.yml. Pass it with --set-file.
   rules: ""

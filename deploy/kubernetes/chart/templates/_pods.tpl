@@ -24,14 +24,18 @@ labels: {{ include "tidemark.strings" (list $values.commonLabels $settings.podLa
 annotations: {{ include "tidemark.strings" (list $values.commonAnnotations $settings.podAnnotations (index . 4)) }}
 {{- end }}
 
-{{/* (root, "small" or "debian", section): the image, and the restricted pod standard. */}}
+{{/* (root, "small", "debian" or "haproxy", section): the image, and the restricted pod standard. */}}
 {{- define "tidemark.container" -}}
 {{- $image := (first .).Values.image }}
 {{- $tag := $image.tag | default (first .).Chart.AppVersion | include "tidemark.text" }}
 {{- if eq (index . 1) "debian" }}
 {{- $tag = $image.jobsTag | default (printf "%s-debian" ($tag | splitList "@" | first | trimSuffix "-debian")) | include "tidemark.text" }}
+{{- end }}
+{{- $reference := printf "%s:%s" $image.repository $tag }}
+{{- if eq (index . 1) "haproxy" }}
+{{- $reference = (first .).Values.balancer.image }}
 {{- end -}}
-image: "{{ $image.repository }}:{{ $tag }}"
+image: {{ quote $reference }}
 {{- with $image.pullPolicy }}
 imagePullPolicy: {{ . }}
 {{- end }}
@@ -134,6 +138,18 @@ spec:
     metadata: {{- include "tidemark.podMetadata" (list $root $component $settings (dict "tidemark/member" $name) dict) | nindent 6 }}
     spec:
       {{- include "tidemark.pod" (list $root $component $settings (last .)) | nindent 6 }}
+{{- end }}
+
+{{/* (root, component): the disruption budget of pods that hold no data. */}}
+{{- define "tidemark.statelessBudget" -}}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+{{ include "tidemark.metadata" (append . (last .)) }}
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {{- include "tidemark.labels" . | nindent 6 }}
 {{- end }}
 
 {{/* The probes of a node or the witness. */}}

@@ -7,6 +7,18 @@
 {{- toJson $sources }}
 {{- end }}
 
+{{/* (sources...): the fields of a Service of type LoadBalancer. */}}
+{{- define "tidemark.loadBalancer" -}}
+# Keeps the caller's address, for the network policy.
+externalTrafficPolicy: Local
+loadBalancerSourceRanges:
+  {{- range uniq . }}
+  {{- if contains "/" . }}
+  - {{ quote . }}
+  {{- end }}
+  {{- end }}
+{{- end }}
+
 {{/* (root, component, name, host, ports by name): the Service of a node or the witness. Its address
      outlives the pod's, so no peer depends on a DNS cache. */}}
 {{- define "tidemark.service" }}
@@ -26,14 +38,7 @@ spec:
   {{- if not (join " " $policy.sites | contains "/") }}
   {{- fail (printf "networkPolicy.sites: %s is behind a load balancer, so list the address ranges from which the sites reach it" $host) }}
   {{- end }}
-  # Keeps the caller's address, for the network policy.
-  externalTrafficPolicy: Local
-  loadBalancerSourceRanges:
-    {{- range concat $policy.sites $policy.clients $policy.operators $policy.monitoring | uniq }}
-    {{- if contains "/" . }}
-    - {{ quote . }}
-    {{- end }}
-    {{- end }}
+  {{- include "tidemark.loadBalancer" (concat $policy.sites $policy.clients $policy.operators $policy.monitoring) | nindent 2 }}
   {{- end }}
   # Nodes must find each other before any is ready.
   publishNotReadyAddresses: true

@@ -21,6 +21,14 @@
 {{- if and (.Values.monitoring).enabled .Values.networkPolicy.enabled (not .Values.networkPolicy.monitoring) }}
 {{- fail "networkPolicy.monitoring: name the namespace of Prometheus, or it cannot scrape the nodes" }}
 {{- end }}
+{{- if and (.Values.balancer).enabled .Values.nodes }}
+{{- if not .Values.balancer.image }}
+{{- fail "balancer.image: name an image that has HAProxy, such as registry.example.net/haproxy:2.6" }}
+{{- end }}
+{{- if and .Values.networkPolicy.enabled (not .Values.networkPolicy.clients) }}
+{{- fail "networkPolicy.clients: name the namespaces of your front ends and back ends, or they cannot reach the balancer" }}
+{{- end }}
+{{- end }}
 
 {{- $resources := include "tidemark.resources" (list . "node") | fromJson }}
 {{- $cpus := include "tidemark.number" $resources.limits.cpu | float64 }}

@@ -36,24 +36,28 @@ spec:
     - {action: replace, targetLabel: component, replacement: portal}
   metricRelabelings:
     - {action: keep, sourceLabels: [__name__], regex: tidemark_portal_ready}
+{{- end }}
+{{- range $component := list "portal" "balancer" }}
+{{- if (get $.Values $component | default dict).enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: portal
+  name: {{ $component }}
   labels: {{ $labels }}
   annotations: {{ $annotations }}
 spec:
   namespaceSelector:
     matchNames: {{ toJson $.Values.siteNamespaces }}
   selector:
-    matchLabels: {{- include "tidemark.labels" (list $ "portal") | nindent 6 }}
+    matchLabels: {{- include "tidemark.labels" (list $ $component) | nindent 6 }}
   podMetricsEndpoints:
     - port: metrics
       interval: 15s
       relabelings:
         - {action: replace, targetLabel: job, replacement: {{ $job }}}
-        - {action: replace, targetLabel: component, replacement: portal}
+        - {action: replace, targetLabel: component, replacement: {{ $component }}}
+{{- end }}
 {{- end }}
 {{- if .rules }}
 ---

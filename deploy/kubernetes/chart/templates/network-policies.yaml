@@ -9,7 +9,8 @@ spec:
     matchLabels: {app.kubernetes.io/name: tidemark}
   policyTypes: [Ingress]
 {{- $hasPortalRules := and $.Values.portal.enabled (or $policy.ingress $policy.monitoring) }}
-{{- range $component, $isHere := dict "node" $.Values.nodes "witness" $.Values.witness.enabled "portal" $hasPortalRules }}
+{{- $hasBalancer := and $.Values.nodes ($.Values.balancer).enabled }}
+{{- range $component, $isHere := dict "node" $.Values.nodes "witness" $.Values.witness.enabled "portal" $hasPortalRules "balancer" $hasBalancer }}
 {{- if $isHere }}
 ---
 apiVersion: networking.k8s.io/v1
@@ -22,17 +23,20 @@ spec:
   ingress:
     {{- if eq $component "portal" }}
     {{- include "tidemark.allow" (list $ (list "pages" "health") list $policy.ingress) }}
+    {{- else if eq $component "balancer" }}
+    {{- include "tidemark.allow" (list $ (list "front" "back") list $policy.clients) }}
     {{- else }}
     {{- include "tidemark.allow" (list $ (list "peer") (list "node") $policy.sites) }}
     {{- end }}
     {{- if eq $component "node" }}
-    {{- include "tidemark.allow" (list $ (list "front" "back") (list "portal" "job") (concat $policy.sites $policy.clients $policy.operators)) }}
+    {{- include "tidemark.allow" (list $ (list "front" "back") (list "portal" "job" "balancer") (concat $policy.sites $policy.clients $policy.operators)) }}
     {{- include "tidemark.allow" (list $ (list "operator") (list "job") (concat $policy.sites $policy.operators)) }}
-    {{- include "tidemark.allow" (list $ (list "health") list $policy.clients) }}
+    {{- /* The other centre may run a balancer even if this one does not. */}}
+    {{- include "tidemark.allow" (list $ (list "health") (list "balancer") (concat $policy.sites $policy.clients)) }}
     {{- /* The other centre's Prometheus scrapes these nodes too. */}}
     {{- include "tidemark.allow" (list $ (list "metrics") list $policy.sites) }}
     {{- end }}
-    {{- include "tidemark.allow" (list $ (list "health" "metrics") list $policy.monitoring) }}
+    {{- include "tidemark.allow" (list $ (ternary (list "metrics") (list "health" "metrics") (eq $component "balancer")) list $policy.monitoring) }}
 {{- end }}
 {{- end }}
 {{- end }}

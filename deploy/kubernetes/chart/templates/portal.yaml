@@ -51,14 +51,7 @@ spec:
     - {name: health, port: 8402}
     - {name: metrics, port: 8403}
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-{{ include "tidemark.metadata" (list $ "portal" "portal") }}
-spec:
-  maxUnavailable: 1
-  unhealthyPodEvictionPolicy: AlwaysAllow
-  selector:
-    matchLabels: {{- include "tidemark.labels" (list $ "portal") | nindent 6 }}
+{{ include "tidemark.statelessBudget" (list $ "portal") }}
 {{- if (.ingress).enabled }}
 {{- $host := (urlParse .url).hostname }}
 ---
