@@ -2,70 +2,14 @@
 
 import itertools
 import os
-import subprocess
-import tempfile
-import unittest
 from pathlib import Path
 
 import kubernetes_validate
 import yaml
-
-ROOT = Path(__file__).resolve().parents[2]
-CHART = ROOT / "deploy/kubernetes/chart"
-SITES = ("east", "west", "witness")
-REQUIRED = "--set image.repository=registry.example.net:5000/tidemark,jobs.archive.storage=1Gi"
-OPTIONAL = (
-    "--set restored=true,portal.ingress.enabled=true,monitoring.enabled=true,service.type=LoadBalancer "
-    "--set networkPolicy.sites={192.0.2.0/24},networkPolicy.ingress={proxy},networkPolicy.monitoring={prom} "
-    "--set image.pullSecrets={pull},nodeSelector.disk=ssd,storageClass=fast,userId=1000660000 "
-    f"--set-file monitoring.rules={ROOT}/deploy/monitoring/alerts.yml"
-)
+from rendering import CHART, OPTIONAL, SITES, ChartCase, pods, run, sources
 
 
-def run(line):
-    return subprocess.run(line.split(), capture_output=True, text=True, timeout=60, check=False)
-
-
-def pod_specs(resource):
-    if isinstance(resource, dict):
-        if "containers" in resource:
-            yield resource
-        for value in resource.values():
-            yield from pod_specs(value)
-
-
-def sources(policy):
-    """Maps each port to the components, namespaces and ranges that may connect."""
-    allowed = {}
-    for rule in policy["spec"].get("ingress", []):
-        for port, source in itertools.product(rule["ports"], rule["from"]):
-            selector = source.get("podSelector") or source.get("namespaceSelector")
-            names = selector["matchExpressions"][0]["values"] if selector else [source["ipBlock"]["cidr"]]
-            allowed.setdefault(port["port"], set()).update(names)
-    return allowed
-
-
-class Chart(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
-        done = run(
-            f"{os.environ['TIDEMARK_BIN']} init --dir {cls.folder} --kubernetes --witness automatic "
-            "--portal-url https://login.example.net --scripts drill,backup,archive"
-        )
-        assert done.returncode == 0, done.stderr
-
-    def helm(self, command, site, flags=""):
-        values = self.folder / f"kubernetes/{site}/values.yaml"
-        return run(
-            f"helm {command} {CHART} --kube-version 1.34.0 -n tidemark-{site} -f {values} {REQUIRED} {flags}"
-        )
-
-    def render(self, site, flags=""):
-        done = self.helm("template", site, flags)
-        self.assertEqual(done.returncode, 0, done.stderr)
-        return {f"{it['kind']}/{it['metadata']['name']}": it for it in yaml.safe_load_all(done.stdout) if it}
-
+class Chart(ChartCase):
     def test_every_site_lints_and_matches_the_kubernetes_schemas(self):
         for site, flags in itertools.product(SITES, ("", OPTIONAL)):
             linted = self.helm("lint --strict", site, flags)
@@ -87,7 +31,7 @@ class Chart(unittest.TestCase):
             }
             mounted = {}
             for name, resource in self.render(site, OPTIONAL).items():
-                for pod in pod_specs(resource):
+                for pod in (one["spec"] for one in pods(resource)):
                     self.assertFalse(pod["automountServiceAccountToken"])
                     self.assertTrue(pod["securityContext"]["runAsNonRoot"])
                     self.assertEqual(pod["securityContext"]["seccompProfile"]["type"], "RuntimeDefault")
@@ -138,8 +82,14 @@ class Chart(unittest.TestCase):
 
     def test_each_port_is_open_only_to_its_callers(self):
         east = self.render("east")
-        ends = {"portal", "job"}
-        expected = {"peer": {"node"}, "front": ends, "back": ends, "operator": {"job"}}
+        ends = {"portal", "job", "balancer"}
+        expected = {
+            "peer": {"node"},
+            "front": ends,
+            "back": ends,
+            "operator": {"job"},
+            "health": {"balancer"},
+        }
         self.assertEqual(sources(east["NetworkPolicy/node"]), expected)
         self.assertEqual(sources(east["NetworkPolicy/deny-others"]), {})
         self.assertNotIn("NetworkPolicy/portal", east)
@@ -158,11 +108,10 @@ class Chart(unittest.TestCase):
             ("east", "node.storage=50GB", "node.storage"),
             ("east", "spread=yes", "spread"),
             ("east", "userId=0", "userId"),
-            ("east", "node.resources.limits.cpu=null", "cpu"),
             ("east", "node.resources.limits.cpu=500m", "limits.cpu"),
             (
                 "east",
-                "node.resources.limits.cpu=64,node.resources.limits.memory=1Gi",
+                "node.resources.limits.cpu=64,node.resources.limits.memory=1Gi,node.resources.requests=null",
                 "limits.memory.*1600Mi",
             ),
             ("east", "networkPolicy.clients={192.0.2.1}", "networkPolicy.clients"),
@@ -173,15 +122,9 @@ class Chart(unittest.TestCase):
             ("west", "jobs.drill.schedule=daily", "jobs.drill.schedule"),
             ("witness", "jobs.archive.storage=", "jobs.archive.existingClaim"),
         ):
-            done = self.helm("template", site, f"--set {value}")
-            self.assertNotEqual(done.returncode, 0, value)
-            self.assertRegex(done.stderr, name)
+            self.assert_refused(site, f"--set {value}", name)
 
     def test_the_chart_has_the_binarys_version(self):
         chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
         version = run(f"{os.environ['TIDEMARK_BIN']} --version").stdout.split()[-1]
         self.assertEqual((chart["version"], chart["appVersion"]), (version, version))
-
-
-if __name__ == "__main__":
-    unittest.main()
