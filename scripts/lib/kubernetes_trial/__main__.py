@@ -2,12 +2,15 @@
 
 import sys
 
-from . import losses, routine
+from . import entrances, losses, routine
 from .clients import Clients
 from .cluster import incarnations, leader, pods, status, wait_until_whole
 from .manual import Manual, TrialError, require, shell, until
 
 WITHOUT_PROMOTION = (
+    entrances.ingress,
+    entrances.changed_balancer,
+    entrances.balancer_started_without_dns,
     routine.eviction_of_the_leader,
     routine.upgrade_to_a_missing_image,
     routine.upgrade,
@@ -25,15 +28,17 @@ def main() -> None:
     manual = Manual()
     routine.install(manual)
     wait_until_whole()
-    clients = Clients()
+    clients = Clients(manual)
     for event in WITHOUT_PROMOTION:
         with clients.working(event.__name__.replace("_", " ")):
             event(manual)
             wait_until_whole()
+        entrances.wait_until_balancers_follow()
         require(leader()["line"] == "main, epoch 1", "there was no promotion")
     for event in (losses.lost_primary, losses.unattended_reinstatement):
         with clients.working(event.__name__.replace("_", " ")):
             event(manual)
+    entrances.wait_until_balancers_follow()
 
     with clients.working("shadow drill and restart, with the roles swapped"):
         routine.shadow_drill(manual)
@@ -45,11 +50,12 @@ def main() -> None:
     with clients.working("switchover during a restart"):
         routine.switchover_during_restart()
         wait_until_whole()
+    entrances.wait_until_balancers_follow()
     manual.follow("helm uninstall")
     require(not pods(), "no pod remains")
     manual.follow("--values values.yaml")
     wait_until_whole()
-    clients.connect("cluster")
+    clients.connect("cluster", "tidemark")
     clients.verify()
     require(leader()["centre"] == "east", "uninstalling caused no promotion")
     print(f"ok: a new installation has all {len(clients.is_logged_in)} logins and logouts")
@@ -57,7 +63,9 @@ def main() -> None:
     manual.follow("helm uninstall")
     losses.restore(manual)
     until("codes are accepted", lambda: "CODES_PAUSED" not in str(status()))
-    clients.connect("restored")
+    # These balancers started before the nodes' names existed.
+    entrances.wait_until_balancers_follow()
+    clients.connect("restored", "tidemark-2")
     clients.visit()
     routine.archive("2-witness")
     print("ok: a restored cluster serves behind load balancers")

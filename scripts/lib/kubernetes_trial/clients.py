@@ -18,7 +18,7 @@ from login import BackEnd, FrontEnd, reason
 from year.installation import imported_hash
 
 from .cluster import approve, resources
-from .manual import TrialError, require, shell, until
+from .manual import Manual, TrialError, require, shell, until
 
 NAME = "login.example.net"
 OPTION = "ccms-otp-online"
@@ -26,10 +26,9 @@ OPTION = "ccms-otp-online"
 PEOPLE = 4000
 
 
-def channel(folder: str, port: int, identity: str) -> grpc.Channel:
-    services = resources("services", "app.kubernetes.io/component=node").values()
+def channel(target: str, folder: str, identity: str) -> grpc.Channel:
     return connect(
-        "ipv4:" + ",".join(f"{service['spec']['clusterIP']}:{port}" for service in services),
+        target,
         NAME,
         service_config="/usr/share/tidemark/proto/service-config.json",
         ca=f"{folder}/ca/peer.pem",
@@ -51,7 +50,8 @@ def browse(site: str, path: str, form: dict[str, str] | None = None) -> str:
 
 
 class Clients:
-    def __init__(self) -> None:
+    def __init__(self, manual: Manual) -> None:
+        self.targets = re.findall(r"dns:\S+", manual.block("dns:///"))
         self.people = deque(Person(number, secrets.token_bytes(20)) for number in range(PEOPLE))
         hashed = imported_hash(PASSWORD)
         rows = [
@@ -62,7 +62,7 @@ class Clients:
         )
         Path("firms.csv").write_text("participant,name\nC1,Harbour Securities\n")
         approve("account import accounts.csv --participants firms.csv")
-        self.connect("cluster")
+        self.connect("cluster", "tidemark")
         # For each token, whether its last acknowledged write was the login or the logout.
         self.is_logged_in: dict[str, bool] = {}
         self.scope = ""
@@ -77,9 +77,12 @@ class Clients:
             typed = {name: value or self.resident.code() for name, value in typed.items()}
             page = browse("east", page.rpartition("http://localhost")[2], dict(hidden) | typed)
 
-    def connect(self, folder: str) -> None:
-        self.front = FrontEnd(channel(folder, 7443, "front-ends/web-1"))
-        self.back = BackEnd(channel(folder, 7444, "back-ends/ccms-1"))
+    def connect(self, folder: str, prefix: str) -> None:
+        """The back end uses the other centre's balancer, so that each event tries both."""
+        front, back = self.targets
+        front, back = front.replace("tidemark", prefix), back.replace("tidemark-east", f"{prefix}-west")
+        self.front = FrontEnd(channel(front, folder, "front-ends/web-1"))
+        self.back = BackEnd(channel(back, folder, "back-ends/ccms-1"))
 
     def visit(self) -> None:
         """Logs the next person in, and every other one out again."""

@@ -12,7 +12,7 @@ def kubectl(site: str, arguments: str, code: int = 0) -> str:
 
 def resources(kind: str, selector: str = "tidemark/cluster") -> dict[str, Any]:
     """By `NAMESPACE/NAME`."""
-    items = json.loads(shell(f"kubectl get {kind} -A --selector {selector} --output json"))["items"]
+    items = json.loads(shell(f"kubectl get {kind} -A --selector '{selector}' --output json"))["items"]
     return {"{namespace}/{name}".format(**item["metadata"]): item for item in items}
 
 

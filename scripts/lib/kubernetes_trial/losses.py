@@ -64,7 +64,8 @@ def restore(manual: Manual) -> None:
         "--set jobs.archive.storage=1Gi --kube-context trial; done"
     )
     # The work of a provider's controller, and of ExternalDNS.
-    for number, (path, service) in enumerate(resources("services").items(), 1):
+    members = resources("services", "app.kubernetes.io/component in (node,witness)")
+    for number, (path, service) in enumerate(members.items(), 1):
         namespace, name = path.split("/")
         address = f"198.18.2.{number}"
         patch = json.dumps({"status": {"loadBalancer": {"ingress": [{"ip": address}]}}})

@@ -14,6 +14,7 @@ from .cluster import (
     leader,
     pods,
     resources,
+    status_with,
     tidemark,
     wait_until_whole,
 )
@@ -30,10 +31,12 @@ def install(manual: Manual) -> None:
     # The trial has no ingress controller, so the portal's URL leads nowhere.
     shell("sed -i 's/^portals = .*/portals = []/' cluster/profile.toml cluster/*/*.profile.toml")
     shell("tar -C cluster -cf operators.tar ca/peer.pem operators")
-    Path("values.yaml").write_text(manual.block("repository:") + manual.block("spread:"))
+    blocks = ("repository:", "spread:", "podLabels:", "balancer:")
+    Path("values.yaml").write_text("".join(map(manual.block, blocks)))
     shell("sed -i 's/127.0.0.1/198.18.0.1/' cluster/portal.toml")
     manual.follow("--values values.yaml")
     manual.follow("-xf operators.tar")
+    status_with("has every acknowledged write")
     manual.follow("script approve")
     shadow_drill(manual)
 
@@ -122,11 +125,15 @@ def renewed_certificates(manual: Manual) -> None:
         return shell(f"openssl s_client -connect {address}:7443 2>/dev/null | openssl x509")
 
     before, old = incarnations(), presented()
+    # values.yaml sets this to null, and the page's command passes that file again.
+    shell("install-site cluster/kubernetes/east --set portal.resources.limits.cpu=3")
     manual.follow("certificate renew")
     restart(manual, before)
     require(old != presented() == shell("openssl x509 <cluster/nodes/1/node.pem"), "the new one is served")
     images = {pod["spec"]["containers"][0]["image"] for pod in pods().values()}
     require(images == {"registry.example.net/tidemark:next"}, "the upgrade's image stays")
+    limits = pods()["tidemark-east/portal-0"]["spec"]["containers"][0]["resources"]["limits"]
+    require(limits == {"memory": "1536Mi"}, f"null drops both the earlier value and the default: {limits}")
 
 
 def rotated_key(_: Manual) -> None:
