@@ -26,16 +26,18 @@ SPELLINGS = (
 
 def wait_until_balancers_follow() -> None:
     """Every pod must reach all six nodes, and send clients to the primary's three."""
-    primary = {"east": "123", "west": "456"}[leader()["centre"]]
+    expected = {"running": ["east"] * 3 + ["west"] * 3, "tidemark": [leader()["centre"]] * 3}
 
     def follow() -> bool:
         found = resources("pods", BALANCERS)
         for name, pod in found.items():
             metrics = shell(f"curl -sS -m 5 http://{pod['status'].get('podIP')}:8405/metrics")
-            for proxy, nodes in (("running", "123456"), ("tidemark", primary)):
-                up = rf'haproxy_server_status{{proxy="{proxy}",server="node-(\d)[^"]*",state="UP"}} 1'
-                used = "".join(re.findall(up, metrics))
-                require(used == nodes, f"{proxy} of {name} has the nodes {nodes}, not {used}")
+            for proxy, centres in expected.items():
+                # The servers whose names begin with told- are the backups.
+                server = r'server="(?!told-)[^"]*(east|west)[^"]*"'
+                up = f'haproxy_server_status{{proxy="{proxy}",{server},state="UP"}} 1'
+                used = re.findall(up, metrics)
+                require(used == centres, f"{proxy} of {name} has nodes in {centres}, not {used}")
         return len(found) == 4
 
     # CoreDNS caches a name, or its absence, for 30 s.
