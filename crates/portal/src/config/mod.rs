@@ -8,6 +8,7 @@ mod input;
 mod network;
 mod profile;
 mod review;
+mod site;
 #[cfg(test)]
 mod tests;
 
@@ -26,6 +27,7 @@ pub use input::ConfigError;
 pub use network::{Network, TrustedProxies};
 pub use profile::connect;
 pub use review::Review;
+pub use site::SiteSettings;
 
 use crate::cluster::Cluster;
 use crate::keys::CookieKeys;
@@ -37,7 +39,7 @@ pub enum CookieSecurity {
     #[default]
     Secure,
     /// Cookies have neither, because some browsers drop `Secure` cookies on `http://localhost`.
-    /// Valid only for plain HTTP on loopback, without proxies or applications.
+    /// Valid only for plain HTTP on loopback, without proxies.
     PlainLoopback,
 }
 
@@ -155,10 +157,9 @@ impl Config {
         // An `http` URL has passed `is_secure`, so its host is loopback.
         let is_local = url.scheme() == "http"
             && self.listen.ip().is_loopback()
-            && self.trusted_proxies.0.is_empty()
-            && self.applications.is_empty();
+            && self.trusted_proxies.0.is_empty();
         if self.cookie_security == CookieSecurity::PlainLoopback && !is_local {
-            let why = "cookies without Secure need plain HTTP on loopback, and no proxies or applications";
+            let why = "cookies without Secure need plain HTTP on loopback, and no proxies";
             return Err(ConfigError::new("cookie_security", why));
         }
         self.brand.validate()?;

@@ -62,7 +62,7 @@ fn cookies_without_secure_need_plain_http_on_loopback() {
 
     let mut protecting = local();
     protecting.applications = with_application("http://localhost:2/").applications;
-    assert_eq!(fault(protecting, &[]), Some("cookie_security"));
+    assert_eq!(fault(protecting, &[]), None);
     for proxied in [
         local(),
         config("0.0.0.0:0", "http://localhost"),

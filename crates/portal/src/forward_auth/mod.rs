@@ -58,7 +58,8 @@ async fn check(
         Ok(Access::LoggedIn(area, login)) if login.functions_open => {
             let logout = format!("{}/logout", area.base());
             let logout = format::url(&logout, &[("next", application.url.as_str())]);
-            return identity(&login, &absolute(config, &logout), &headers);
+            let cookies = CookieJar::foreign(&headers, config.cookie_security);
+            return identity(&login, &absolute(config, &logout), &cookies);
         }
         Ok(Access::LoggedIn(area, _)) => {
             (StatusCode::FORBIDDEN, format!("{}/account", area.base()))
@@ -140,7 +141,7 @@ async fn verify(
 
 /// Sets every identity header on every response, so that a proxy always overwrites what a client
 /// sent.
-fn identity(login: &Login, logout_url: &str, request: &HeaderMap) -> Response {
+fn identity(login: &Login, logout_url: &str, cookies: &[u8]) -> Response {
     let method = if login.by_card { "smartcard" } else { "otp" };
     let carry_forward = if login.on_branch { "false" } else { "true" };
     let mut response = [
@@ -154,7 +155,7 @@ fn identity(login: &Login, logout_url: &str, request: &HeaderMap) -> Response {
     ]
     .into_response();
     // The application gets its own cookies, but not the one that holds the login.
-    if let Ok(cookies) = HeaderValue::from_bytes(&CookieJar::foreign(request)) {
+    if let Ok(cookies) = HeaderValue::from_bytes(cookies) {
         // Traefik cannot rename a header. It replaces the request's `Cookie` with this one.
         if !cookies.is_empty() {
             response.headers_mut().insert(COOKIE, cookies.clone());

@@ -52,8 +52,8 @@ impl CookieJar {
     }
 
     /// Returns the request's `Cookie` header without the portal's cookies.
-    pub(crate) fn foreign(headers: &HeaderMap) -> Vec<u8> {
-        let others = pairs(headers).filter(|pair| !pair.starts_with(PREFIX.as_bytes()));
+    pub(crate) fn foreign(headers: &HeaderMap, security: CookieSecurity) -> Vec<u8> {
+        let others = pairs(headers).filter(|pair| !pair.starts_with(prefix(security).as_bytes()));
         others.collect::<Vec<_>>().join(b"; ".as_slice())
     }
 
@@ -156,7 +156,8 @@ mod tests {
         headers.insert(COOKIE, line.try_into().unwrap());
         let jar = CookieJar::from_headers(&headers, CookieSecurity::Secure);
         assert_eq!(jar.get("ccms"), Some("x"));
-        assert_eq!(CookieJar::foreign(&headers), "a=é; b=2".as_bytes());
+        let foreign = CookieJar::foreign(&headers, CookieSecurity::Secure);
+        assert_eq!(foreign, "a=é; b=2".as_bytes());
     }
 
     #[test]
