@@ -393,7 +393,7 @@ impl Issued {
     }
 
     /// The private key and the certificate, both PEM, unless either is made elsewhere.
-    pub(super) fn key_and_certificate(&self) -> Option<(&str, &str)> {
+    pub(crate) fn key_and_certificate(&self) -> Option<(&str, &str)> {
         Some((self.private.as_ref()?.pem(), self.certificate.as_deref()?))
     }
 

@@ -34,17 +34,9 @@ fn expect_conflicts(dev: &Dev, paths: &[&str]) {
 
 /// The provider's keys, and its verdict on a made-up code from a client with this secret.
 fn provider(dev: &Dev, secret: &str) -> (String, Value) {
-    let portal = port(&dev.document["portal"]);
-    let client = &dev.document["openid_connect"];
-    let form = format!(
-        "grant_type=refresh_token&refresh_token=x&client_id={}&client_secret={secret}",
-        text(&client["client_id"])
-    );
-    let headers = ["Content-Type: application/x-www-form-urlencoded"];
-    let (_, body) = http(portal, "POST /oauth2/token", &headers, &form);
-    let verdict: Value = serde_json::from_str(&body).unwrap();
-    let (_, keys) = http(portal, "GET /oauth2/keys", &[], "");
-    (keys, verdict["error"].clone())
+    let id = text(&dev.document["openid_connect"]["client_id"]);
+    let (_, keys) = http(port(&dev.document["portal"]), "GET /oauth2/keys", &[], "");
+    (keys, dev.client_verdict(id, secret))
 }
 
 #[test]

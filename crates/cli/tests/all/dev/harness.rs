@@ -14,8 +14,8 @@ use proto::token::v1::token_service_client::TokenServiceClient;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use crate::cluster::{TIDEMARK, until_ok};
-use crate::portal::http::{connect, exchange, status_code};
+use crate::cluster::{TIDEMARK, code_and_text, tidemark, until_ok};
+use crate::portal::http::{Browser, connect, exchange, status_code};
 
 pub(super) struct Dev {
     child: Child,
@@ -47,7 +47,7 @@ pub(super) fn http(port: u16, request: &str, headers: &[&str], body: &str) -> (u
 }
 
 impl Dev {
-    /// Starts on free ports. Its log and any temporary folder are in `folder`.
+    /// Starts on free ports, unless the flags name others. Its log and any temporary folder are in `folder`.
     pub(super) fn start(folder: &Path, flags: &[&str]) -> Self {
         Self::start_with_token(folder, flags, "")
     }
@@ -55,7 +55,8 @@ impl Dev {
     pub(super) fn start_with_token(folder: &Path, flags: &[&str], token: &str) -> Self {
         let [out, log] = ["dev.out", "dev.log"].map(|name| folder.join(name));
         let child = Command::new(TIDEMARK)
-            .args(["dev", "--port", "0", "--output", "json"])
+            .args(["dev", "--output", "json"])
+            .args((!flags.contains(&"--port")).then_some("--port=0"))
             .args(flags)
             .current_dir(folder)
             .env("TMPDIR", folder)
@@ -108,12 +109,63 @@ impl Dev {
     /// Connects as `front_end` or `back_end`, through the balancer.
     pub(super) fn pool(&self, caller: &str) -> Pool {
         let _context = self.runtime.enter();
+        let address = text(&self.document[caller]["address"]);
+        Pool::new([self.tls(caller).endpoint(0, "any", address).unwrap()])
+    }
+
+    pub(super) fn tls(&self, caller: &str) -> Tls {
         let read = |path: &Value| fs::read_to_string(text(path)).unwrap();
         let (all, own) = (&self.document, &self.document[caller]);
         let (certificate, key) = (read(&own["certificate"]), read(&own["key"]));
         let name = text(&all["server_name"]);
-        let tls = Tls::from_pem(&read(&all["ca"]), &certificate, &key, name);
-        Pool::new([tls.endpoint(0, "any", text(&own["address"])).unwrap()])
+        Tls::from_pem(&read(&all["ca"]), &certificate, &key, name)
+    }
+
+    /// Runs a command with the operators' profile. Returns its exit code and all its output.
+    pub(super) fn operator(&self, words: &str) -> (i32, String) {
+        let mut arguments: Vec<&str> = words.split(' ').collect();
+        arguments.extend(["--profile", text(&self.document["profile"])]);
+        code_and_text(&tidemark(&arguments))
+    }
+
+    /// Runs a command as two operators, and returns the second one's output.
+    pub(super) fn approve(&self, words: &str) -> String {
+        let runs = ["alice", "bob"].map(|name| self.operator(&format!("{words} --as {name}")));
+        assert!(runs.iter().all(|(code, _)| *code == 0), "{runs:?}");
+        runs[1].1.clone()
+    }
+
+    /// The lines of `application show` that are settings, without the application's names.
+    pub(super) fn settings(&self, id: &str) -> Vec<String> {
+        let (code, shown) = self.operator(&format!("application show {id}"));
+        assert_eq!(code, 0, "{shown}");
+        let lines = shown.lines().map(str::to_owned);
+        lines
+            .filter(|line| !line.contains(id) && !line.contains("label"))
+            .collect()
+    }
+
+    /// Returns a browser in which the person has logged in at the portal.
+    pub(super) fn browser(&self, person: &Value) -> Browser {
+        let (id, password) = (text(&person["user_id"]), text(&person["password"]));
+        let mut browser = Browser::dropping_secure_cookies(port(&self.document["portal"]));
+        browser.open(&format!("/login?option={}", text(&person["option"])));
+        browser.submit(&[("user_id", id), ("password", password)]);
+        let code = self.post(&format!("/people/{id}/code"));
+        browser.submit(&[("step", "login"), ("code", text(&code["code"]))]);
+        assert!(browser.page.contains("Log out"), "{}", browser.page);
+        browser
+    }
+
+    /// The provider's verdict on a made-up token from a client with this secret.
+    pub(super) fn client_verdict(&self, id: &str, secret: &str) -> Value {
+        let form = format!(
+            "grant_type=refresh_token&refresh_token=x&client_id={id}&client_secret={secret}"
+        );
+        let headers = ["Content-Type: application/x-www-form-urlencoded"];
+        let portal = port(&self.document["portal"]);
+        let (_, body) = http(portal, "POST /oauth2/token", &headers, &form);
+        serde_json::from_str::<Value>(&body).unwrap()["error"].clone()
     }
 
     /// Sends the password, and returns the second step with the code from the controls.

@@ -99,7 +99,7 @@ pub(crate) fn origin(address: SocketAddr) -> String {
 }
 
 /// Browsers allow WebAuthn without TLS at `localhost`, but at no IP address.
-pub(crate) fn passkeys(portal: SocketAddr) -> PasskeySettings {
+fn passkeys(portal: SocketAddr) -> PasskeySettings {
     // A browser omits the default port from the origin that it reports.
     let origin = origin(portal);
     let origin = origin.strip_suffix(":80").unwrap_or(&origin);
@@ -132,7 +132,7 @@ fn add_card_listeners(plan: &Plan, folder: &Path, portal: SocketAddr) -> Result<
 }
 
 /// Configures a portal that browsers reach at this address of the loopback interface.
-pub(crate) fn portal(folder: &Path, address: SocketAddr) -> Result<Portal, Failure> {
+fn portal(folder: &Path, address: SocketAddr) -> Result<Portal, Failure> {
     let failed = |error: &dyn std::fmt::Display| {
         Failure::internal(format!("cannot start the portal: {error}"))
     };

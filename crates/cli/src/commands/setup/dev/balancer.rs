@@ -2,6 +2,9 @@
 //!
 //! A connection goes to the serving node that has the fewest, or to any running node while none
 //! serves. It is cut when that choice no longer holds.
+//!
+//! It stands for production's two balancers, one in each centre. So the connections to a silently
+//! lost centre are not cut: their balancer is lost too. New ones reach the other centre.
 
 use std::sync::Arc;
 use std::time::Duration;

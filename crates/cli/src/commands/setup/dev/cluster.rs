@@ -14,10 +14,10 @@ use server::transport::dev_hooks::DevHooks;
 use tokio::task::JoinSet;
 
 use super::balancer::Health;
-use super::ports::{self, NodePorts, PRIVATE, Ports};
+use super::ports::{self, Loss, NodePorts, PRIVATE, Ports};
+use super::site::Site;
 use super::{folder, samples};
 use crate::bootstrap::Plan;
-use crate::commands::setup::demo::browser;
 use crate::commands::setup::stop;
 use crate::exit::Failure;
 use crate::poll::Poller;
@@ -37,13 +37,14 @@ pub(super) struct Slot {
 }
 
 impl Slot {
-    async fn start(&mut self, hooks: &DevHooks) -> Result<(), Failure> {
+    async fn start(&mut self, hooks: &DevHooks, site: &Site) -> Result<(), Failure> {
         let config = Config::read(&self.home.join("node.toml"));
         let mut config = config.map_err(|error| not_started("a node", &error))?;
         let listen = &mut config.listen;
         [listen.front, listen.back, listen.operator, listen.peer] = [PRIVATE; 4].map(Into::into);
         listen.health = Some(PRIVATE.into());
         config.hashing.threads = 1;
+        config.texts.clone_from(&site.texts);
         let environment = Environment {
             params: samples::cheap_hashing()?,
             dev: Some(hooks.clone()),
@@ -61,6 +62,7 @@ impl Slot {
 pub(super) struct DevCluster {
     folder: PathBuf,
     ports: Ports,
+    site: Site,
     slots: Vec<Slot>,
     witness: Option<WitnessProcess>,
     portal: JoinSet<()>,
@@ -68,7 +70,7 @@ pub(super) struct DevCluster {
 }
 
 impl DevCluster {
-    pub(super) fn new(plan: &Plan, folder: &Path, ports: Ports) -> Self {
+    pub(super) fn new(plan: &Plan, folder: &Path, ports: Ports, site: Site) -> Self {
         let slots = plan.nodes.iter().zip(&ports.nodes);
         let slots = slots.map(|(node, ports)| Slot {
             id: node.id,
@@ -81,13 +83,14 @@ impl DevCluster {
             folder: folder.to_owned(),
             slots: slots.collect(),
             ports,
+            site,
             witness: None,
             portal: JoinSet::new(),
             hooks: DevHooks::default(),
         }
     }
 
-    /// Starts everything with empty data folders. Nothing may be running.
+    /// Starts the witness and the nodes with empty data folders. Nothing may be running.
     pub(super) async fn start_empty(&mut self) -> Result<(), Failure> {
         let witness = self.folder.join("witness");
         for home in self.slots.iter().map(|slot| &slot.home).chain([&witness]) {
@@ -103,10 +106,14 @@ impl DevCluster {
         self.witness = Some(witness);
         // The others get their ids from the first node.
         self.start(|slot| slot.id == NodeId(1)).await?;
-        self.start(|_| true).await?;
+        self.start(|_| true).await
+    }
 
-        let portal = browser::portal(&self.folder, self.ports.portal.address)?;
+    pub(super) async fn start_portal(&mut self) -> Result<(), Failure> {
         let (socket, address) = ports::bind(PRIVATE).await?;
+        let state = self.main_state();
+        let institution = state.policy().institution();
+        let portal = self.site.portal(&self.folder, address, institution)?;
         self.portal
             .spawn(portal.serve(socket, std::future::pending()));
         self.ports.portal.target.set(Some(address));
@@ -117,15 +124,20 @@ impl DevCluster {
     pub(super) async fn start(&mut self, is_chosen: impl Fn(&Slot) -> bool) -> Result<(), Failure> {
         let slots = self.slots.iter_mut();
         let stopped = slots.filter(|slot| slot.node.is_none() && is_chosen(slot));
-        let started = join_all(stopped.map(|slot| slot.start(&self.hooks))).await;
+        let started = join_all(stopped.map(|slot| slot.start(&self.hooks, &self.site))).await;
         started.into_iter().collect()
     }
 
     /// Resets the connections to the chosen nodes, and then stops them without a hand-over.
     pub(super) async fn kill(&mut self, is_chosen: impl Fn(&Slot) -> bool) {
+        self.lose(is_chosen, Loss::Reset).await;
+    }
+
+    /// Cuts the chosen nodes off before they stop, so that no caller sees them close a connection.
+    pub(super) async fn lose(&mut self, is_chosen: impl Fn(&Slot) -> bool, loss: Loss) {
         let mut nodes = Vec::new();
         for slot in self.slots.iter_mut().filter(|slot| is_chosen(slot)) {
-            slot.ports.lead_to(None);
+            slot.ports.lose(loss);
             nodes.extend(slot.node.take());
         }
         Box::pin(stop::cluster(nodes)).await;

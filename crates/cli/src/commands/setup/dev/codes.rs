@@ -1,28 +1,35 @@
-//! Finds a person's mail, and the next code that the cluster accepts from their app.
+//! Finds a person's mail and the next code of their app, and issues their spoken code.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use client::rpc;
 use credential::keys::associated::AssociatedData;
 use credential::otp::app::App;
 use domain::auth::factor::Channel;
 use domain::auth::{totp as steps, used_steps};
 use domain::directory::account::{Account, login_name};
 use domain::{AccountId, State, UnixMs};
+use proto::admin::v1::IssueActivationCodeRequest;
+use proto::admin::v1::account_service_client::AccountServiceClient;
 
 use super::controls::ControlError;
 use super::samples;
 use crate::commands::setup::demo::mailbox::{self, Mail};
+use crate::commands::setup::demo::operators::{Operators, settled};
 use crate::exit::Failure;
 use crate::poll::Poller;
 use crate::profile::Profile;
+use drill::scenario;
 
 /// How long a mail may follow the response that promised it.
 const MAIL_WAIT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Only this many of the latest mails are searched.
 const SEARCHED_MAX: usize = 20_000;
+/// The first two operators chose the people's addresses, so they may not issue spoken codes.
+const ISSUING_OPERATOR: usize = 3;
 
 /// Looks a person up as a login does: by user id or login name.
 pub(super) fn person<'a>(state: &'a State, id: &str) -> Result<&'a Account, ControlError> {
@@ -67,6 +74,32 @@ pub(super) fn next_app_code(
         code: code.map_err(|error| failed(&error))?.text().to_owned(),
         valid_from: UnixMs(step.saturating_mul(steps::STEP_MS)),
     }))
+}
+
+/// Issues a spoken code at the serving centre, under the rules that bind any operator.
+pub(super) async fn issue_spoken_code(
+    operators: &Operators,
+    centre: &str,
+    account: &Account,
+) -> Result<String, ControlError> {
+    let nodes = scenario::pool(operators.connections.operator_number(ISSUING_OPERATOR)?);
+    let nodes = nodes.in_centre(centre);
+    let issued = settled(|| {
+        let message = IssueActivationCodeRequest {
+            request_id: operators.clock.request_id(),
+            name: server::convert::account_name(&account.participant, account.class, &account.id),
+            ..IssueActivationCodeRequest::default()
+        };
+        nodes.send(message, rpc!(AccountServiceClient::issue_activation_code))
+    });
+    match issued.await {
+        Ok(issued) => Ok(issued.second_half),
+        Err(refused) if refused.reason.is_some() => Err(ControlError::conflict(format!(
+            "an operator cannot issue a spoken code for {}: {}",
+            account.id, refused.what
+        ))),
+        Err(failure) => Err(failure.into()),
+    }
 }
 
 /// The kinds of mail that a control looks for.

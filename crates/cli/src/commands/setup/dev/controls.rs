@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::description::FILES;
+use super::ports::Loss;
 use crate::commands::setup::demo::cluster::{PRIMARY, SECONDARY};
 use crate::exit::Failure;
 
@@ -15,11 +16,12 @@ pub(super) enum Control {
     State,
     Mail(String),
     Code(String),
+    SpokenCode(String),
     Advance { seconds: u64 },
     BeginDrill,
     EndDrill,
     Switchover,
-    Lose(&'static str),
+    Lose(&'static str, Loss),
     Return(&'static str),
     RestartLeader,
     DropNext(Option<&'static proto::Method>),
@@ -90,17 +92,18 @@ macro_rules! route {
 }
 
 /// Every route of the controls.
-pub const ROUTES: [Route; 14] = [
+pub const ROUTES: [Route; 15] = [
     route!("GET" "/" => |_, _| Ok(Action::Describe)),
     route!("GET" "/files/{name}" => |name, _| file(name)),
     route!("GET" "/state" => |_, uri| plain(uri, Control::State)),
     route!("GET" "/people/{id}/mail" => |id, uri| plain(uri, Control::Mail(id.to_owned()))),
     route!("POST" "/people/{id}/code" => |id, uri| plain(uri, Control::Code(id.to_owned()))),
+    route!("POST" "/people/{id}/spoken-code" => |id, uri| plain(uri, Control::SpokenCode(id.to_owned()))),
     route!("POST" "/clock/advance" => |_, uri| advance(uri)),
     route!("POST" "/drill/begin" => |_, uri| plain(uri, Control::BeginDrill)),
     route!("POST" "/drill/end" => |_, uri| plain(uri, Control::EndDrill)),
     route!("POST" "/switchover" => |_, uri| plain(uri, Control::Switchover)),
-    route!("POST" "/centres/{name}/lose" => |name, uri| plain(uri, Control::Lose(centre(name)?))),
+    route!("POST" "/centres/{name}/lose" => |name, uri| lose(centre(name)?, uri)),
     route!("POST" "/centres/{name}/return" => |name, uri| plain(uri, Control::Return(centre(name)?))),
     route!("POST" "/leader/restart" => |_, uri| plain(uri, Control::RestartLeader)),
     route!("POST" "/responses/drop-next" => |_, uri| drop_next(uri)),
@@ -183,6 +186,18 @@ fn advance(uri: &Uri) -> Result<Action, ControlError> {
     Ok(Action::Queue(Control::Advance { seconds }))
 }
 
+fn lose(centre: &'static str, uri: &Uri) -> Result<Action, ControlError> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Parameters {
+        #[serde(default)]
+        silent: bool,
+    }
+    let is_silent = query::<Parameters>(uri, "the only parameter is ?silent=true")?.silent;
+    let loss = if is_silent { Loss::Silent } else { Loss::Reset };
+    Ok(Action::Queue(Control::Lose(centre, loss)))
+}
+
 fn drop_next(uri: &Uri) -> Result<Action, ControlError> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
@@ -228,6 +243,9 @@ mod tests {
             ("/responses/drop-next?method=Factor", 400),
             ("/responses/drop-next?method=ListLandingOptions", 400),
             ("/responses/drop-next?method=SetTimetable", 400),
+            ("/centres/east/lose?silent", 400),
+            ("/centres/east/lose?silently=true", 400),
+            ("/centres/east/return?silent=true", 400),
             ("/centres/north/lose", 404),
             ("/people//code", 404),
             ("/state", 405),

@@ -15,6 +15,7 @@ use proto::operator::v1::{
 
 use super::cluster::DevCluster;
 use super::controls::ControlError;
+use super::ports::Loss;
 use crate::commands::cluster::node::change;
 use crate::commands::setup::demo::cluster::{PRIMARY, SECONDARY};
 use crate::commands::setup::demo::operators::{Operators, check_ready, retry, settled};
@@ -136,7 +137,7 @@ impl<'a> Events<'a> {
         Ok(self.cluster.wait_until_serving().await?)
     }
 
-    pub(super) async fn lose(mut self, centre: &str) -> Result<(), ControlError> {
+    pub(super) async fn lose(mut self, centre: &str, loss: Loss) -> Result<(), ControlError> {
         if self.is_lost(centre) {
             return Err(ControlError::conflict(format!("{centre} is lost already")));
         }
@@ -144,7 +145,7 @@ impl<'a> Events<'a> {
         // The witness lets only a secondary that has everything take over.
         self.wait_until_protected().await?;
         self.cluster
-            .kill(|slot| slot.centre.as_str() == centre)
+            .lose(|slot| slot.centre.as_str() == centre, loss)
             .await;
         // Until the survivor has degraded, its writes wait for the lost centre.
         let is_alone = async |cluster: &DevCluster| {

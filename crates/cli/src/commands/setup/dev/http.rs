@@ -44,10 +44,12 @@ pub(super) struct QueuedControl {
 /// Decides who may use the controls.
 pub(super) struct Guard {
     token: Option<String>,
+    /// The controls' host in `--publish`, unless it is loopback.
+    published_host: Option<String>,
 }
 
 impl Guard {
-    pub(super) fn new(listen: IpAddr) -> Result<Self, Failure> {
+    pub(super) fn new(listen: IpAddr, published_host: Option<String>) -> Result<Self, Failure> {
         let chosen = std::env::var_os(TOKEN_VARIABLE).filter(|text| !text.is_empty());
         let token = chosen.map(|text| text.to_string_lossy().into_owned());
         let is_usable = |token: &String| {
@@ -59,8 +61,10 @@ impl Guard {
             )));
         }
         let random = || Token::random(&SystemEntropy::new()).text().to_string();
+        let is_exposed = !listen.is_loopback() || published_host.is_some();
         Ok(Self {
-            token: token.or_else(|| (!listen.is_loopback()).then(random)),
+            token: token.or_else(|| is_exposed.then(random)),
+            published_host,
         })
     }
 
@@ -68,8 +72,8 @@ impl Guard {
         self.token.as_deref()
     }
 
-    /// Returns the host's name, without the port.
-    fn admit(&self, headers: &HeaderMap) -> Result<String, ControlError> {
+    /// Returns the address that the caller used.
+    fn admit(&self, headers: &HeaderMap) -> Result<Authority, ControlError> {
         let forbidden = |text| ControlError::new(StatusCode::FORBIDDEN, text);
         let text = |name: &str| Some(headers.get(name)?.to_str().unwrap_or("?"));
         // A page whose own name resolves to this machine sends that name (DNS rebinding).
@@ -92,23 +96,25 @@ impl Guard {
                 return Err(ControlError::new(StatusCode::UNAUTHORIZED, text));
             }
         }
-        Ok(authority.host().to_owned())
+        Ok(authority)
     }
 
-    /// With a token, any address and the service names of a container network count too.
+    /// With a token, any address, the published host and the service names of a container network
+    /// count too.
     fn is_own_name(&self, host: &str) -> bool {
         let host = host.to_ascii_lowercase();
         if let Ok(address) = host.trim_matches(['[', ']']).parse::<IpAddr>() {
             return address.is_loopback() || self.token.is_some();
         }
         let is_private = !host.contains('.') || PRIVATE_DOMAINS.iter().any(|it| host.ends_with(it));
-        host == "localhost" || (is_private && self.token.is_some())
+        let is_published = self.published_host.as_ref() == Some(&host);
+        host == "localhost" || ((is_private || is_published) && self.token.is_some())
     }
 }
 
 struct ControlServer {
     guard: Guard,
-    description: Description,
+    description: Arc<Description>,
     queue: mpsc::Sender<QueuedControl>,
 }
 
@@ -117,7 +123,7 @@ struct ControlServer {
 pub(super) fn serve(
     socket: TcpListener,
     guard: Guard,
-    description: Description,
+    description: Arc<Description>,
 ) -> (mpsc::Receiver<QueuedControl>, JoinSet<()>) {
     let (queue, queued) = mpsc::channel(QUEUED_MAX);
     let server = Arc::new(ControlServer {
@@ -173,9 +179,9 @@ impl ControlServer {
     }
 
     async fn handle(&self, head: &Parts) -> Result<Response<String>, ControlError> {
-        let host = self.guard.admit(&head.headers)?;
+        let called = self.guard.admit(&head.headers)?;
         match controls::parse(head.method.as_str(), &head.uri)? {
-            Action::Describe => Ok(json_response(&self.description.document(Some(&host)))),
+            Action::Describe => Ok(json_response(&self.description.document(Some(&called)))),
             Action::Download(path) => {
                 let text = tokio::fs::read_to_string(self.description.folder.join(path)).await;
                 let missing =
@@ -217,7 +223,12 @@ mod tests {
             headers.insert(*name, HeaderValue::from_static(value));
         }
         let token = token.map(str::to_owned);
-        let admitted = Guard { token }.admit(&headers);
+        let published_host = Some("ci.site.example".to_owned());
+        let admitted = Guard {
+            token,
+            published_host,
+        }
+        .admit(&headers);
         admitted.map_or_else(|error| error.status.as_u16(), |_| 200)
     }
 
@@ -230,6 +241,7 @@ mod tests {
             ("192.0.2.7:8401", 403, 200),
             ("tidemark:8401", 403, 200),
             ("tidemark.ci.svc.cluster.local", 403, 200),
+            ("CI.site.example:9401", 403, 200),
             ("localhost.site.example", 403, 403),
             ("127.0.0.1.site.example", 403, 403),
         ] {
@@ -246,8 +258,14 @@ mod tests {
 
     #[test]
     fn dev_needs_a_token_beyond_loopback() {
-        for listen in ["0.0.0.0", "::", "192.0.2.7"] {
-            let guard = Guard::new(listen.parse().unwrap()).unwrap();
+        let published = Some("box".to_owned());
+        for (listen, host) in [
+            ("0.0.0.0", None),
+            ("::", None),
+            ("192.0.2.7", None),
+            ("::1", published),
+        ] {
+            let guard = Guard::new(listen.parse().unwrap(), host).unwrap();
             assert!(guard.token().is_some_and(|token| token.len() >= 32));
         }
     }

@@ -9,11 +9,13 @@ use std::time::Duration;
 
 use listen::Acceptor;
 use server::transport::listener::Addresses;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::balancer::Balancer;
+use super::https::Https;
 use crate::commands::setup::demo::cluster::NODES;
 use crate::exit::Failure;
 
@@ -23,6 +25,8 @@ pub(super) const PRIVATE: SocketAddr = SocketAddr::new(LOOPBACK, 0);
 /// The connections of one port. Further ones wait.
 const CONNECTIONS_MAX: usize = 1_024;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How long a connection hangs. Linux gives up on unacknowledged data after about as long.
+const SILENCE_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The distance of each advertised port from `--port`.
 const PORTAL: u16 = 0;
@@ -33,42 +37,84 @@ const FIRST_FRONT: u16 = 11;
 const FIRST_BACK: u16 = 21;
 const FIRST_HEALTH: u16 = 31;
 
+/// How the callers of a lost node experience its loss.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Loss {
+    /// Connections are reset, as after a crash.
+    Reset,
+    /// Connections stay open and get no response, as after a power cut.
+    Silent,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Destination {
+    #[default]
+    Closed,
+    Silent,
+    Listener(SocketAddr),
+}
+
+impl Destination {
+    fn address(self) -> Option<SocketAddr> {
+        match self {
+            Self::Listener(address) => Some(address),
+            Self::Closed | Self::Silent => None,
+        }
+    }
+}
+
 /// The present address of a listener, or none while it is lost.
 #[derive(Clone, Default)]
-pub(super) struct Target(watch::Sender<Option<SocketAddr>>);
+pub(super) struct Target(watch::Sender<Destination>);
 
 impl Target {
     /// Also cuts every connection to the former address.
     pub(super) fn set(&self, address: Option<SocketAddr>) {
-        self.0.send_replace(address);
+        let destination = address.map_or(Destination::Closed, Destination::Listener);
+        self.0.send_replace(destination);
     }
 
     pub(super) fn get(&self) -> Option<SocketAddr> {
-        *self.0.borrow()
+        self.0.borrow().address()
     }
 
     /// Copies bytes both ways. Returns false if the listener is lost or `cut` completes first.
+    /// After a silent loss, it first holds the connection for as long as the silence lasts.
     pub(super) async fn carry(
         &self,
-        client: &mut TcpStream,
+        client: &mut (impl AsyncRead + AsyncWrite + Unpin),
         cut: impl Future<Output = ()>,
     ) -> bool {
         let mut changes = self.0.subscribe();
-        let address = *changes.borrow_and_update();
+        let address = changes.borrow_and_update().address();
         let copy = async {
             let mut server = TcpStream::connect(address?).await.ok()?;
-            client
-                .set_nodelay(true)
-                .and(server.set_nodelay(true))
-                .ok()?;
+            server.set_nodelay(true).ok()?;
             let copied = tokio::io::copy_bidirectional(client, &mut server);
             copied.await.ok()
         };
-        tokio::select! {
+        let is_complete = tokio::select! {
             biased;
             _ = changes.changed() => false,
             () = cut => false,
             copied = copy => copied.is_some(),
+        };
+        if !is_complete && *changes.borrow_and_update() == Destination::Silent {
+            // Reading frees the connection's permit as soon as the client gives up.
+            let mut nowhere = tokio::io::sink();
+            let discard = tokio::io::copy(client, &mut nowhere);
+            tokio::select! {
+                _ = changes.changed() => {}
+                _ = tokio::time::timeout(SILENCE_MAX, discard) => {}
+            }
+        }
+        is_complete
+    }
+
+    /// Carries a connection, and resets it if the listener is lost.
+    pub(super) async fn relay(self, mut client: TcpStream) {
+        if !self.carry(&mut client, pending()).await {
+            let _already_closed = client.set_zero_linger();
         }
     }
 }
@@ -105,12 +151,27 @@ impl NodePorts {
         self.peer.target.set(node.map(|at| at.peer));
         self.health.target.set(node.and_then(|at| at.health));
     }
+
+    /// Leads nowhere from now on.
+    pub(super) fn lose(&self, loss: Loss) {
+        match loss {
+            Loss::Reset => self.lead_to(None),
+            Loss::Silent => {
+                for relay in [&self.front, &self.back, &self.peer, &self.health] {
+                    relay.target.0.send_replace(Destination::Silent);
+                }
+                // The controls are operators, and must not wait for a lost node.
+                self.operator.target.set(None);
+            }
+        }
+    }
 }
 
 /// All ports. They close when this is dropped.
 pub(super) struct Ports {
     pub(super) listen: IpAddr,
     pub(super) portal: Relay,
+    pub(super) https: Https,
     pub(super) controls: SocketAddr,
     pub(super) front: SocketAddr,
     pub(super) back: SocketAddr,
@@ -129,27 +190,37 @@ impl Ports {
             Ok::<_, Failure>(SocketAddr::new(listen, port.ok_or_else(too_high)?))
         };
         let mut tasks = JoinSet::new();
-        let mut portal = relay(public(PORTAL)?, Target::default(), &mut tasks).await?;
-        // The issuer is at `localhost`, whatever address the other ports have.
-        let local = SocketAddr::new(LOOPBACK, portal.address.port());
+        let (socket, address) = bind(public(PORTAL)?).await?;
+        // The portal is at `localhost` too, whatever address the other ports have.
+        let portal = Relay {
+            address: SocketAddr::new(LOOPBACK, address.port()),
+            target: Target::default(),
+        };
+        let mut sockets = vec![socket];
         if listen != LOOPBACK && !listen.is_unspecified() {
-            relay(local, portal.target.clone(), &mut tasks).await?;
+            sockets.push(bind(portal.address).await?.0);
         }
-        portal.address = local;
+        let https = Https::default();
+        for socket in sockets {
+            let (https, target) = (https.clone(), portal.target.clone());
+            tasks.spawn(accept(socket, move |client| {
+                https.clone().carry(client, target.clone())
+            }));
+        }
         let (controls_socket, controls) = bind(public(CONTROLS)?).await?;
         let (front_socket, front) = bind(public(FRONT_BALANCER)?).await?;
         let (back_socket, back) = bind(public(BACK_BALANCER)?).await?;
         let mut nodes = Vec::new();
         for index in (0..).take(2 * NODES) {
             nodes.push(NodePorts {
-                front: relay(public(FIRST_FRONT + index)?, Target::default(), &mut tasks).await?,
-                back: relay(public(FIRST_BACK + index)?, Target::default(), &mut tasks).await?,
-                operator: relay(PRIVATE, Target::default(), &mut tasks).await?,
-                peer: relay(PRIVATE, Target::default(), &mut tasks).await?,
-                health: relay(public(FIRST_HEALTH + index)?, Target::default(), &mut tasks).await?,
+                front: relay(public(FIRST_FRONT + index)?, &mut tasks).await?,
+                back: relay(public(FIRST_BACK + index)?, &mut tasks).await?,
+                operator: relay(PRIVATE, &mut tasks).await?,
+                peer: relay(PRIVATE, &mut tasks).await?,
+                health: relay(public(FIRST_HEALTH + index)?, &mut tasks).await?,
             });
         }
-        let witness = relay(PRIVATE, Target::default(), &mut tasks).await?;
+        let witness = relay(PRIVATE, &mut tasks).await?;
 
         let probes = nodes.iter().map(|node| node.health.target.clone());
         let balancer = Arc::new(Balancer::new(probes));
@@ -165,6 +236,7 @@ impl Ports {
         let ports = Self {
             listen,
             portal,
+            https,
             controls,
             front,
             back,
@@ -174,6 +246,19 @@ impl Ports {
             _tasks: tasks,
         };
         Ok((ports, controls_socket))
+    }
+
+    /// The ports of the portal, the controls and both balancers.
+    pub(super) fn essential(&self) -> [u16; 4] {
+        [self.portal.address, self.controls, self.front, self.back].map(|at| at.port())
+    }
+
+    /// Every port that callers use.
+    pub(super) fn advertised(&self) -> impl Iterator<Item = u16> {
+        let nodes = self.nodes.iter();
+        let relays = nodes.flat_map(|node| [&node.front, &node.back, &node.health]);
+        let others = relays.map(|relay| relay.address.port());
+        self.essential().into_iter().chain(others)
     }
 }
 
@@ -197,17 +282,11 @@ pub(super) async fn bind(wanted: SocketAddr) -> Result<(TcpListener, SocketAddr)
     Ok((socket, address))
 }
 
-async fn relay(at: SocketAddr, target: Target, tasks: &mut JoinSet<()>) -> Result<Relay, Failure> {
+async fn relay(at: SocketAddr, tasks: &mut JoinSet<()>) -> Result<Relay, Failure> {
     let (socket, address) = bind(at).await?;
+    let target = Target::default();
     let shared = target.clone();
-    tasks.spawn(accept(socket, move |mut client| {
-        let target = shared.clone();
-        async move {
-            if !target.carry(&mut client, pending()).await {
-                let _already_closed = client.set_zero_linger();
-            }
-        }
-    }));
+    tasks.spawn(accept(socket, move |client| shared.clone().relay(client)));
     Ok(Relay { address, target })
 }
 
@@ -216,7 +295,8 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     let acceptor = Acceptor::new(socket, "dev", CONNECTIONS_MAX).queueing(ACCEPT_PAUSE);
-    let set_up = move |client, _, permit| {
+    let set_up = move |client: TcpStream, _, permit| {
+        let _already_closed = client.set_nodelay(true);
         let served = serve(client);
         async move {
             let _permit = permit;

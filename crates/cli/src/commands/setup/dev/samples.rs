@@ -1,4 +1,4 @@
-//! The first state of `dev`: its people and its OpenID Connect client. A reset installs it again.
+//! The first state of `dev`: its people and its OpenID Connect clients. A reset installs it again.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,21 +10,24 @@ use credential::jose::{self, opaque};
 use credential::keys::keyring::Keyring;
 use credential::password::phc::Params;
 use credential::secret::Seed;
-use domain::access::approval::{Act, Signed, TTL_MS_MAX};
 use domain::access::keys::Purpose;
-use domain::access::policy::SupportText;
+use domain::auth::factor::Method;
+use domain::auth::institution::{Audience, Institution, OptionDefinition};
 use domain::schedule::calendar::Zone;
 use domain::sso::application::Settings;
+use domain::sso::role::Role;
 use domain::sso::signing_key::SigningKey;
-use domain::{Actor, Command, NodeId, Rejection, sso};
+use domain::{Command, NodeId, sso};
 use proto::account::v1::{AccountClass, Channel, Portal};
 use proto::admin::v1::{AccountRow, ParticipantRow};
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::{BeginInitiationRequest, ConfirmInitiationRequest, RequestActivationRequest};
 use serde::Serialize;
-use server::convert::status::{self, Refusal};
 
+use super::approvers::Approvers;
+use super::clients::SampleClients;
+use super::registered::Registered;
 use crate::bench::verifier;
 use crate::commands::setup::demo::operators::{Operators, settled};
 use crate::exit::Failure;
@@ -37,6 +40,9 @@ use import_files::{AccountOptions, ImportFiles, ROWS_MAX, Rows};
 
 /// The participant of the built-in people, and of imported ones whose file names none.
 const FIRM: &str = "DEV";
+/// The id of the person who has set nothing up, and of their firm. It has no administrator, because
+/// only then may an operator issue the spoken code.
+const NEWCOMER: &str = "NEWCOMER";
 const PASSWORD: &str = "lanterns on the breakwater";
 /// Every start and reset imports them again.
 const IMPORTED_MAX: usize = 10_000;
@@ -71,13 +77,23 @@ pub(super) struct DevPerson {
     pub(super) password: Option<&'static str>,
     pub(super) totp_secret: Option<String>,
     email: String,
-    pub(super) option: &'static str,
+    /// `None` if the institution has no two-factor login for the person.
+    pub(super) option: Option<String>,
     administrator: bool,
 }
 
 impl DevPerson {
-    fn from_row(row: &AccountRow, password: Option<&'static str>) -> Self {
+    fn from_row(
+        row: &AccountRow,
+        password: Option<&'static str>,
+        institution: &Institution,
+    ) -> Self {
         let administrator = row.account_class() == AccountClass::DelegatedAdmin;
+        let audience = if administrator {
+            Audience::Administrators
+        } else {
+            Audience::Users
+        };
         let mut secrets = row.totp_secret.split_terminator(';');
         Self {
             user_id: row.user_id.clone(),
@@ -85,21 +101,29 @@ impl DevPerson {
             password,
             totp_secret: secrets.next().map(str::to_owned),
             email: row.email.clone(),
-            option: if administrator {
-                "dms-otp-security"
-            } else {
-                "ccms-otp-online"
-            },
+            option: login_option(institution, audience).map(|it| it.id.as_str().to_owned()),
             administrator,
         }
     }
 }
 
+/// The first option with which the sample people can log in. They have no smartcards.
+pub(super) fn login_option(
+    institution: &Institution,
+    audience: Audience,
+) -> Option<&OptionDefinition> {
+    let applications = institution.applications.iter();
+    let own = applications.filter(|application| application.audience == audience);
+    own.flat_map(|application| &application.options)
+        .find(|option| option.method == Method::Otp)
+}
+
 /// Everything that must be the same after a reset.
 pub(super) struct Samples {
-    pub(super) application: Settings,
-    pub(super) client_secret: String,
+    pub(super) clients: SampleClients,
     built_in: Vec<AccountRow>,
+    /// `None` if the import file has this id.
+    newcomer: Option<AccountRow>,
     imported: Vec<AccountRow>,
     /// Kept, so that a client's cached key set stays valid.
     signing_key: Option<SigningKey>,
@@ -118,7 +142,7 @@ pub(super) fn keyring(profile: &Profile) -> Result<Keyring, Failure> {
 
 impl Samples {
     pub(super) fn new(
-        application: Settings,
+        clients: SampleClients,
         import: Option<&Path>,
         output: Output,
     ) -> Result<Self, Failure> {
@@ -143,21 +167,39 @@ impl Samples {
                 ..AccountRow::default()
             }
         });
-        let imported = import.map(|path| read_import(path, &application, output));
+        let imported = import.map(|path| read_import(path, &clients, output));
+        let imported = imported.transpose()?.unwrap_or_default();
+        let newcomer = AccountRow {
+            user_id: NEWCOMER.to_owned(),
+            participant_id: NEWCOMER.to_owned(),
+            account_class: AccountClass::User.into(),
+            title: "Nora Newcomer".to_owned(),
+            email: "newcomer@dev.example".to_owned(),
+            ..AccountRow::default()
+        };
+        let is_taken = (imported.iter()).any(|row| row.user_id.eq_ignore_ascii_case(NEWCOMER));
         Ok(Self {
             built_in: built_in.collect(),
-            imported: imported.transpose()?.unwrap_or_default(),
-            client_secret: opaque::new_client_secret(&entropy),
-            application,
+            newcomer: (!is_taken).then_some(newcomer),
+            imported,
+            clients,
             signing_key: None,
         })
     }
 
-    pub(super) fn people(&self) -> Vec<DevPerson> {
+    pub(super) fn people(&self, institution: &Institution) -> Vec<DevPerson> {
         let built_in = self.built_in.iter().map(|row| (row, Some(PASSWORD)));
         let all = built_in.chain(self.imported.iter().map(|row| (row, None)));
-        all.map(|(row, password)| DevPerson::from_row(row, password))
+        all.map(|(row, password)| DevPerson::from_row(row, password, institution))
             .collect()
+    }
+
+    pub(super) fn newcomer(&self, institution: &Institution) -> Option<DevPerson> {
+        Some(DevPerson::from_row(
+            self.newcomer.as_ref()?,
+            None,
+            institution,
+        ))
     }
 
     /// Starts to generate the key that signs ID tokens, unless an earlier start has done so. It is
@@ -181,94 +223,100 @@ impl Samples {
         })
     }
 
-    /// Fills a new cluster. `leader` is the main line at its leader.
+    /// Fills a new cluster. `leader` is the main line at its leader. Returns a warning for each
+    /// registration that could not be repeated.
     pub(super) async fn install(
         &mut self,
         operators: &Operators,
         profile: &Profile,
         leader: (NodeId, Line),
         signing_key: impl Future<Output = Result<SigningKey, Failure>>,
-    ) -> Result<(), Failure> {
+        registered: &Registered,
+    ) -> Result<Vec<String>, Failure> {
+        let (node, main) = &leader;
+        let approvers = Approvers { profile, main };
         let people = async {
-            import_rows(operators, &self.built_in).await?;
+            let rows: Vec<_> = self
+                .built_in
+                .iter()
+                .chain(&self.newcomer)
+                .cloned()
+                .collect();
+            import_rows(operators, &[], &rows).await?;
             let rows = self.built_in.iter();
             for row in rows.filter(|row| row.totp_secret.is_empty()) {
                 Box::pin(choose_mailed_codes(operators, profile, row)).await?;
             }
             Ok(())
         };
-        let client = async {
-            let (key, (node, main)) = (signing_key.await?, &leader);
+        let clients = async {
+            let key = signing_key.await?;
             let publish = Command::Sso(sso::Command::AddKey(key.clone()));
-            propose(main, Proposal::by_node(*node, publish)).await?;
-            self.register(profile, main).await?;
+            approvers.propose(Proposal::by_node(*node, publish)).await?;
+            for client in self.clients.both() {
+                let secret = opaque::client_secret_digest(&client.secret);
+                approvers.register(client.settings.clone(), secret).await?;
+            }
             Ok::<_, Failure>(key)
         };
-        let ((), key) = tokio::try_join!(Box::pin(people), Box::pin(client))?;
+        let ((), key) = tokio::try_join!(Box::pin(people), Box::pin(clients))?;
         self.signing_key = Some(key);
-        // Last, because these people may have the client's roles.
-        Box::pin(import_rows(operators, &self.imported)).await
-    }
-
-    /// Registers the client with both operators' signatures. The RPC would choose a new secret.
-    async fn register(&self, profile: &Profile, main: &Line) -> Result<(), Failure> {
-        let settings = Box::new(self.application.clone());
-        let act = Act::Application(settings.clone(), false);
-        let command = Command::Sso(sso::Command::Register {
-            settings,
-            new_secret: false,
-            overlap_s: None,
-            secret: opaque::client_secret_digest(&self.client_secret),
-            reason: "dev".to_owned(),
-        });
-        for (operator, identity) in &profile.file().operators {
-            let state = main.state();
-            let header = state.header();
-            let statement = act.statement(
-                (profile.cluster(), header.epoch),
-                header.applied.index,
-                header.clock.plus(TTL_MS_MAX / 2),
-            );
-            let (key, certificate) = (profile.text(&identity.key)?, profile.text(&identity.cert)?);
-            let approval = credential::approval::sign(&key, &certificate, statement);
-            let signed = Signed {
-                approval: approval.map_err(|error| Failure::internal(error.to_string()))?,
-                command: command.clone(),
-            };
-            let proposal = Proposal {
-                actor: Actor::Operator(operator.clone()),
-                request: None,
-                command: Command::Signed(Box::new(signed)),
-                address: None,
-            };
-            propose(main, proposal).await?;
+        for firms in Vec::from_iter(registered.firms()).chunks(ROWS_MAX) {
+            Box::pin(import_rows(operators, firms, &[])).await?;
         }
-        Ok(())
+        let warnings = Box::pin(registered.restore(approvers)).await?;
+
+        // Last, because these people may have the applications' roles.
+        let state = main.state();
+        let applications = state.sso().applications();
+        let applications: Vec<_> = applications.map(|it| &it.settings).collect();
+        let mut rows = self.imported.clone();
+        remove_unknown_roles(&mut rows, &self.clients, &applications);
+        // Each account may need a row for its participant.
+        for part in rows.chunks(ROWS_MAX / 2) {
+            Box::pin(import_rows(operators, &[], part)).await?;
+        }
+        Ok(warnings)
     }
 }
 
-async fn propose(main: &Line, proposal: Proposal) -> Result<(), Failure> {
-    use domain::apply::outcome::Result::{Done, FailedAttempt, Rejected};
-    let failed = |error: &dyn std::fmt::Display| {
-        Failure::internal(format!("cannot register the client: {error}"))
-    };
-    let outcome = main.propose(proposal).await;
-    let outcome = outcome.map_err(|error| failed(&error))?;
-    match outcome.result {
-        Done(_) | Rejected(Rejection::AlreadySo) => Ok(()),
-        FailedAttempt(_) => Err(failed(&"the attempt failed")),
-        Rejected(rejection) => {
-            let refusal = Refusal::rejected(rejection, outcome.clock);
-            let status = status::from_refusal(refusal, &SupportText::fallback());
-            Err(failed(&status.message()))
-        }
+/// Removes the roles that no application offers to their holders, and returns their number. A wrong
+/// role of the demo's client stays, so that the import reports it.
+fn remove_unknown_roles(
+    rows: &mut [AccountRow],
+    clients: &SampleClients,
+    applications: &[&Settings],
+) -> usize {
+    let own = format!("{}/", clients.lenient.settings.id);
+    let mut removed = 0;
+    for row in rows {
+        let portal = if row.account_class() == AccountClass::DelegatedAdmin {
+            domain::auth::portal::Portal::Dms
+        } else {
+            domain::auth::portal::Portal::Ccms
+        };
+        let is_offered = |role: Role| {
+            applications.iter().any(|it| {
+                let mut firms = it.participants.iter();
+                it.id == role.application
+                    && it.roles.contains(&role.name)
+                    && it.portal == portal
+                    && (it.participants.is_empty()
+                        || firms.any(|firm| firm.as_str() == row.participant_id))
+            })
+        };
+        let before = row.roles.len();
+        let is_kept = |role: &String| role.starts_with(&own) || role.parse().is_ok_and(is_offered);
+        row.roles.retain(is_kept);
+        removed += before - row.roles.len();
     }
+    removed
 }
 
 /// Reads the accounts of an import file. Their participants are created as needed.
 fn read_import(
     path: &Path,
-    application: &Settings,
+    clients: &SampleClients,
     output: Output,
 ) -> Result<Vec<AccountRow>, Failure> {
     // Another system's export names no participant. Keycloak's passkeys work only at its own host.
@@ -286,7 +334,7 @@ fn read_import(
     if !files.problems.is_empty() {
         return Err(import_files::refused(&files.problems));
     }
-    let mut rows = files.rows.accounts;
+    let rows = files.rows.accounts;
     if rows.len() > IMPORTED_MAX {
         let what = format!("{} has more than {IMPORTED_MAX} people", path.display());
         return Err(Failure::pre_check(what).next("use `tidemark account import` once it runs"));
@@ -297,47 +345,43 @@ fn read_import(
     for finding in &files.findings {
         output.note(&finding.to_string());
     }
-    let own = format!("{}/", application.id);
-    let roles = rows.iter_mut().map(|row| &mut row.roles);
-    let foreign = roles.flat_map(|roles| roles.extract_if(.., |role| !role.starts_with(&own)));
-    let foreign = foreign.count();
-    if foreign > 0 {
+    let samples = clients.both().map(|client| &client.settings);
+    let unknown = remove_unknown_roles(&mut rows.clone(), clients, &samples);
+    if unknown > 0 {
         output.note(&format!(
-            "roles of other applications than {} were left out: {foreign}",
-            application.id
+            "roles of unregistered applications were left out: {unknown}. To get them, register \
+             the applications, and then POST /reset"
         ));
     }
     Ok(rows)
 }
 
-async fn import_rows(operators: &Operators, accounts: &[AccountRow]) -> Result<(), Failure> {
-    // Each account may need a row for its participant.
-    for part in accounts.chunks(ROWS_MAX / 2) {
-        let firms: BTreeSet<&String> = part.iter().map(|row| &row.participant_id).collect();
-        let participants = firms.into_iter().map(|id| ParticipantRow {
-            line: 0,
-            participant_id: id.clone(),
-            title: format!("Firm {id}"),
-        });
-        let rows = Rows {
-            participants: participants.collect(),
-            accounts: part.to_vec(),
-        };
-        let problems = operators.import(rows).await?.problems.into_iter();
-        let problems: Vec<String> = problems
-            .map(|problem| {
-                format!(
-                    "line {}: {}: {}",
-                    problem.line, problem.column, problem.text
-                )
-            })
-            .collect();
-        if !problems.is_empty() {
-            let what = format!("cannot import these rows:\n  {}", problems.join("\n  "));
-            return Err(Failure::pre_check(what).next("correct the file of --import"));
-        }
+/// Creates the accounts, their participants, and the participants in `firms`.
+async fn import_rows(
+    operators: &Operators,
+    firms: &[String],
+    accounts: &[AccountRow],
+) -> Result<(), Failure> {
+    let theirs = accounts.iter().map(|row| &row.participant_id);
+    let firms: BTreeSet<&String> = theirs.chain(firms).collect();
+    let participants = firms.into_iter().map(|id| ParticipantRow {
+        line: 0,
+        title: format!("Firm {id}"),
+        participant_id: id.clone(),
+    });
+    let rows = Rows {
+        participants: participants.collect(),
+        accounts: accounts.to_vec(),
+    };
+    let problems = operators.import(rows).await?.problems.into_iter();
+    let problems: Vec<String> = problems
+        .map(|it| format!("line {}: {}: {}", it.line, it.column, it.text))
+        .collect();
+    if problems.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    let what = format!("cannot import these rows:\n  {}", problems.join("\n  "));
+    Err(Failure::pre_check(what).next("correct the file of --import"))
 }
 
 /// No import can choose mailed codes, so this sets them up as the person would.
