@@ -31,7 +31,7 @@ fn channel(dev: &Dev, address: &str, ping: Duration) -> Channel {
 
 fn call(dev: &Dev, channel: &Channel) -> Outcome {
     let mut front = AuthServiceClient::new(channel.clone());
-    let listed = front.list_landing_options(client::request(ListLandingOptionsRequest::default()));
+    let listed = front.list_landing_options(ListLandingOptionsRequest::default());
     match dev
         .runtime
         .block_on(async { tokio::time::timeout(PATIENCE, listed).await })
