@@ -108,10 +108,10 @@ async fn health_name_selects_the_serving_centre_and_every_node_between_sessions(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unregistered_caller_is_steered_to_its_refusal_and_the_same_watch_follows_a_switchover() {
-    let cluster = Box::pin(Cluster::pair()).await;
+    let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     wait_until_protected(&cluster).await;
-    wait_until_chosen(&fronts(&cluster), &[1]).await;
+    wait_until_chosen(&fronts(&cluster), &[1, 2, 3]).await;
     let certificate = issue_certificate(&cluster, "front-end/web-3", "front-ends").await;
     let identity = Identity {
         cert: "front-ends/web-3.pem".into(),
@@ -148,7 +148,10 @@ async fn unregistered_caller_is_steered_to_its_refusal_and_the_same_watch_follow
     for name in ["alice", "bob"] {
         register(&cluster, &certificate, name, false).await.unwrap();
     }
-    attempt(&east, &login(&cluster), false).await.unwrap();
+    until("the same channel is served", async || {
+        attempt(&east, &login(&cluster), false).await.ok()
+    })
+    .await;
     switch_with_retry(&cluster, WEST).await;
     assert_eq!(next(&mut at_east).await, ServingStatus::NotServing);
     assert_eq!(next(&mut at_west).await, ServingStatus::Serving);

@@ -100,7 +100,8 @@ fn languages(config: &Config, institution: &Institution, review: &mut Review) {
             review.warning("texts", problem);
         }
     }
-    let default = catalogues.fallback().tag();
+    // A browser that asks for no language gets the default.
+    let default = catalogues.negotiate("").tag();
     if !(institution.languages.iter()).any(|tag| tag.eq_ignore_ascii_case(default)) {
         let problem =
             format!("{default} is not among the institution's languages, so it is never shown");

@@ -19,8 +19,8 @@ pub(super) fn addresses(plan: &Plan, portal_url: Option<&str>) -> PublicAddresse
 
 /// The front and back ports of `haproxy.cfg`, if the server name will lead to balancers that run it.
 fn balancer_ports(plan: &Plan) -> Option<[u16; 2]> {
-    // A default name belongs to somebody else, or to nobody. The chart has no balancer, and a
-    // single node needs none.
+    // A default name belongs to somebody else, or to nobody. The chart's balancer is optional,
+    // and a single node needs none.
     let is_default = [DEFAULT_SERVER_NAME, NEUTRAL_SERVER_NAME].contains(&&*plan.server_name);
     if is_default || plan.kubernetes.is_some() || plan.nodes.len() < 2 {
         return None;
