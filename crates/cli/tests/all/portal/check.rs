@@ -25,7 +25,9 @@ fn check(cluster: &Cluster, more: &str, flags: &[&str]) -> (i32, String) {
 fn check_names_every_mistake_and_the_portal_logs_them_and_serves() {
     let cluster = Cluster::start();
     let (code, text) = check(&cluster, "", &[]);
-    assert!(code == DONE && !text.contains("warning"), "{text}");
+    // This cluster offers smartcards, but has no card listener.
+    assert!(code == DONE && text.contains("return_urls"), "{text}");
+    assert_eq!(text.matches("warning").count(), 1, "{text}");
     assert_eq!(check(&cluster, BAD_SCOPE, &["--offline"]).0, DONE);
 
     let (code, text) = check(&cluster, &format!("{BAD_LOGO}{BAD_SCOPE}"), &[]);

@@ -12,7 +12,6 @@ import java.nio.file.Files;
 import java.security.Security;
 import java.util.Map;
 import java.util.UUID;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 
 /** The plumbing: a channel with mutual TLS and tidemark's service config, and request ids. */
@@ -41,15 +40,20 @@ final class Channels {
         .keepAliveTimeout(3, TimeUnit.SECONDS)
         .withOption(ChannelOption.CONNECT_TIMEOUT_MILLIS, 5_000)
         .build();
-    limitBackoff(channel);
+    var timer = new Thread(() -> limitBackoff(channel));
+    timer.setDaemon(true);
+    timer.start();
     return channel;
   }
 
   /** After a long outage, gRPC would wait for up to two minutes more. Java has no option for that. */
   private static void limitBackoff(ManagedChannel channel) {
-    if (!channel.isShutdown()) {
-      channel.resetConnectBackoff();
-      CompletableFuture.delayedExecutor(2, TimeUnit.SECONDS).execute(() -> limitBackoff(channel));
+    try {
+      while (!channel.awaitTermination(2, TimeUnit.SECONDS)) {
+        channel.resetConnectBackoff();
+      }
+    } catch (InterruptedException stopped) {
+      Thread.currentThread().interrupt();
     }
   }
 
