@@ -1,7 +1,7 @@
 //! The portal's connection to the cluster.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use client::{Error, Pool, RequestIds, Timeouts};
@@ -48,6 +48,8 @@ const INFO_TIMEOUT: Duration = Duration::from_secs(2);
 const HEDGE_DELAY: Duration = Duration::from_millis(500);
 const READ_PAUSE: Duration = Duration::from_millis(100);
 const INFO_TTL: Duration = Duration::from_secs(1);
+/// A node that has responded this recently is taken to be alive. A takeover needs longer.
+const LIVE_FOR: Duration = Duration::from_secs(1);
 
 /// Options, session hours, password rules, the support contact and the institution's settings.
 pub(crate) type ServiceInfo = Arc<ListLandingOptionsResponse>;
@@ -76,6 +78,15 @@ impl Deadline {
     }
 }
 
+/// Where a call starts, and how long it stays there.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Route {
+    /// The position of the first node to try, as in [`Pool::starting_at`].
+    pub(crate) node: usize,
+    /// Whether many calls are hashing, so that a slow node is probably just busy.
+    pub(crate) is_rush: bool,
+}
+
 /// Connections to the front-end and back-end listeners of all nodes.
 #[derive(Debug)]
 pub struct Cluster {
@@ -83,6 +94,8 @@ pub struct Cluster {
     back: Pool,
     ids: RequestIds,
     info: Mutex<CachedInfo>,
+    /// When a front-end listener last responded to a read.
+    last_read: Mutex<Option<Instant>>,
 }
 
 #[derive(Debug, Default)]
@@ -100,6 +113,7 @@ impl Cluster {
             back: back.clone(),
             ids: RequestIds::default(),
             info: Mutex::default(),
+            last_read: Mutex::default(),
         }
     }
 
@@ -114,29 +128,38 @@ impl Cluster {
     /// The id never comes from the browser: a form that was sent twice would repeat it, and a
     /// repeated id revokes the token that the first call issued.
     ///
-    /// `node` is the position of the first node to try, as in [`Pool::starting_at`]. Sets
-    /// `secondary_only` if the call removed access, and the primary has not recorded that.
+    /// Sets `secondary_only` if the call removed access, and the primary has not recorded that.
     pub(crate) async fn call<M: Rpc>(
         &self,
         mut message: M,
         token: Option<&str>,
         client_address: &str,
-        node: usize,
+        route: Route,
         secondary_only: &AtomicBool,
     ) -> Result<M::Response, Error> {
+        let deadline = Deadline::for_write();
+        self.find_live_node(deadline).await;
         if let Some(id) = message.request_id_mut() {
             *id = self.ids.mint().to_string();
             if let Some(address) = message.client_address_mut() {
                 client_address.clone_into(address);
             }
         }
-        let mut pool = self.front.starting_at(node);
+        let mut pool = self.front.starting_at(route.node);
         if let Some(token) = token {
             pool = pool.with_token(token);
         }
         if M::METHOD.at_most_once {
-            pool = pool.at_most_once().with_timeouts(SINGLE_ATTEMPT_TIMEOUTS);
+            pool = pool.at_most_once();
         }
+        // Leaving a node that is only busy would waste the hash that it is working on.
+        let mut timeouts = if M::METHOD.at_most_once || route.is_rush {
+            SINGLE_ATTEMPT_TIMEOUTS
+        } else {
+            CALL_TIMEOUTS
+        };
+        timeouts.call = deadline.remaining();
+        let pool = pool.with_timeouts(timeouts);
         let attempt = |channel, request| async move {
             let response = send::<M>(channel, request).await;
             let headers = response
@@ -238,7 +261,28 @@ impl Cluster {
         message: M,
         deadline: Deadline,
     ) -> Result<M::Response, Error> {
-        read(&self.front, message, deadline).await
+        let response = read(&self.front, message, deadline).await?;
+        *self.last_read() = Some(Instant::now());
+        Ok(response)
+    }
+
+    fn last_read(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.last_read
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Leads the pool away from a node that was silently lost while the portal was idle. A read can
+    /// leave such a node within a second, whereas a call that must not run twice would wait there
+    /// until its deadline.
+    async fn find_live_node(&self, deadline: Deadline) {
+        if self.last_read().is_some_and(|at| at.elapsed() < LIVE_FOR) {
+            return;
+        }
+        let deadline = deadline.min(Deadline::after(INFO_TIMEOUT));
+        let read = self.read(ListLandingOptionsRequest::default(), deadline);
+        // If no node responds, the call that follows reports that.
+        let _unreachable = Box::pin(read).await;
     }
 
     /// Like `read`, but tries the next node only after an attempt has failed. A second attempt
@@ -248,6 +292,7 @@ impl Cluster {
         message: M,
         deadline: Deadline,
     ) -> Result<M::Response, Error> {
+        self.find_live_node(deadline).await;
         let pool = self.front.with_timeouts(Timeouts {
             call: deadline.remaining(),
             attempt: deadline.remaining(),

@@ -7,8 +7,9 @@ use axum::http::request::Parts;
 use proto::auth::v1::BeginLoginRequest;
 use proto::{ErrorReason, Rpc};
 
+use super::failure::is_unavailable;
 use super::turns::Arrival;
-use super::waiting::{WaitSignal, WaitingRoom};
+use super::waiting::{Attempts, WaitSignal, WaitingRoom};
 use super::{Failure, Notice, Tone, Visit};
 use crate::cluster::is_closed;
 
@@ -85,18 +86,23 @@ impl Visit {
             attempts = Some(context.room.enter(arrival, &context.wait).await?);
         }
         loop {
-            let node = attempts.as_ref().map_or(0, |attempts| attempts.node());
+            let route = || attempts.as_ref().map(Attempts::route).unwrap_or_default();
             let only = &context.secondary_only;
-            match cluster
-                .call(message.clone(), token, &address, node, only)
-                .await
-            {
-                // Each attempt has a new request id. That is safe unless an earlier node may have
-                // applied the call, and a second login does no harm.
-                Err(error)
-                    if error.is(ErrorReason::HashingQueueFull)
-                        && (is_login || !error.outcome_unknown()) => {}
-                result => return Some(result),
+            let call = cluster.call(message.clone(), token, &address, route(), only);
+            let error = match call.await {
+                Ok(response) => return Some(Ok(response)),
+                Err(error) => error,
+            };
+            // Each attempt has a new request id. That is safe unless an earlier one may have been
+            // applied, and a second login does no harm. In a rush, a login also outlasts a timeout.
+            let is_full = error.is(ErrorReason::HashingQueueFull);
+            let may_repeat = if is_login {
+                is_full || (route().is_rush && is_unavailable(&error))
+            } else {
+                is_full && !error.outcome_unknown()
+            };
+            if !may_repeat {
+                return Some(Err(error));
             }
             if attempts.is_none() {
                 attempts = context.room.enter(arrival, &context.wait).await;

@@ -166,7 +166,7 @@ impl IntoResponse for Failure {
     }
 }
 
-fn is_unavailable(error: &client::Error) -> bool {
+pub(super) fn is_unavailable(error: &client::Error) -> bool {
     error.is_transient()
         || error.is(ErrorReason::CentreNotServing)
         || error.is(ErrorReason::HashingQueueFull)

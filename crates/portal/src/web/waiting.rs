@@ -23,6 +23,7 @@ use super::layout::{Notice, Tone, Width};
 use super::submissions::{Outcome, Submissions};
 use super::turns::{Admission, Arrival, Turn, Turns};
 use super::visit::Visit;
+use crate::cluster::Route;
 use crate::i18n::CommonTexts;
 
 /// How long a call may wait in all.
@@ -66,7 +67,9 @@ impl WaitingRoom {
         signal: &'a WaitSignal,
     ) -> Option<Attempts<'a>> {
         let deadline = Instant::now() + WAIT_MAX;
-        let turn = match self.turns.join(arrival) {
+        let admission = self.turns.join(arrival);
+        let has_queued = matches!(admission, Admission::Later(_));
+        let turn = match admission {
             Admission::Now(turn) => Some(turn),
             Admission::Later(receiver) => {
                 signal.0.notify_one();
@@ -83,6 +86,7 @@ impl WaitingRoom {
             room: self,
             signal,
             turn: turn?,
+            has_queued,
             deadline,
             refusals: 0,
             pause: PAUSE_MIN,
@@ -105,18 +109,23 @@ pub(super) struct Attempts<'a> {
     room: &'a WaitingRoom,
     signal: &'a WaitSignal,
     turn: Turn,
+    has_queued: bool,
     deadline: Instant,
     refusals: usize,
     pause: Duration,
 }
 
 impl Attempts<'_> {
-    /// The position of the node for the next attempt. Each node has a hashing queue of its own.
-    pub(super) fn node(&self) -> usize {
-        self.turn.node() + self.refusals
+    /// Each attempt starts at the next node, because each node has a hashing queue of its own.
+    pub(super) fn route(&self) -> Route {
+        let node = self.turn.node() + self.refusals;
+        Route {
+            node,
+            is_rush: self.has_queued || node > 0 || self.room.places() > 0,
+        }
     }
 
-    /// Pauses after a full hashing queue, and keeps the turn. Returns whether to try again.
+    /// Pauses after a failed attempt, and keeps the turn. Returns whether to try again.
     pub(super) async fn pause(&mut self) -> bool {
         if Instant::now() + self.pause >= self.deadline {
             self.room.turn_away();
@@ -240,7 +249,8 @@ mod tests {
         let mut attempts = room.enter(ARRIVAL, &signal).await.unwrap();
         while attempts.pause().await {}
         assert!((WAIT_MAX - PAUSE_MAX..WAIT_MAX).contains(&began.elapsed()));
-        assert!((25..40).contains(&attempts.node()), "{}", attempts.node());
+        let route = attempts.route();
+        assert!((25..40).contains(&route.node), "{route:?}");
         assert_eq!(room.turned_away(), 1);
     }
 

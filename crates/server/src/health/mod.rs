@@ -19,6 +19,7 @@ use crate::transport::refused_watch::RefusedWatch;
 
 mod assessment;
 pub mod metrics;
+pub mod policy;
 pub mod prediction;
 pub mod probes;
 pub mod rules;

@@ -124,3 +124,27 @@ async fn waiting_page_holds_no_password_and_continues_only_in_its_own_browser() 
     browser.get(url).await.assert_has("name=\"password\"");
     site.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn login_in_a_rush_outlasts_the_time_limit_of_its_call() {
+    let mut site = Site::pair().await;
+    let forms = login_forms(&site).await;
+    site.cluster.stop_node(1).await;
+    let logins = forms
+        .iter()
+        .enumerate()
+        .map(async |(number, (browser, form))| {
+            let user_id = format!("U{number}");
+            let fields = [("user_id", user_id.as_str()), ("password", OTP)];
+            browser.submit(form, &fields).await
+        });
+    // Those who run first get their page only after their first call has failed.
+    let pages = join_all(logins).await;
+    assert!(pages.iter().all(is_waiting), "{pages:#?}");
+    site.cluster.restart(1).await;
+    for ((browser, _), page) in forms.iter().zip(pages) {
+        let page = after_waiting(browser, page).await;
+        assert!(page.url.starts_with("/continue/"), "{page:#?}");
+    }
+    site.end().await;
+}

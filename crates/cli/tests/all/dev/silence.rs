@@ -97,3 +97,13 @@ fn a_reset_ends_the_silence_of_a_lost_secondary() {
     dev.post("/reset");
     until("west responds", || call(&dev, &west) == Outcome::Response);
 }
+
+#[test]
+fn portals_first_token_request_after_a_silent_loss_reaches_the_other_centre() {
+    let folder = tempfile::tempdir().unwrap();
+    let dev = Dev::start(folder.path(), &[]);
+    let secret = text(&dev.document["clients"][0]["client_secret"]);
+    assert_eq!(dev.client_verdict("standard-app", secret), "invalid_grant");
+    dev.post("/centres/east/lose?silent=true");
+    assert_eq!(dev.client_verdict("standard-app", secret), "invalid_grant");
+}

@@ -173,10 +173,16 @@ fn lifetime_in_seconds_is_reported_until_it_is_corrected() {
         let file = save(&cluster, "policy.toml", policy);
         approve_twice(&cluster, &format!("policy set {file}"));
     };
-    set(shown.replace("login_life_ms = 300000", "login_life_ms = 300"));
+    let in_seconds = shown.replace("login_life_ms = 300000", "login_life_ms = 300");
+    let file = save(&cluster, "policy.toml", in_seconds.clone());
+    let warning = "warning: login_life_ms = 300 is too short";
+    cluster.expect(&["policy", "set", &file, "--dry-run"], DONE, &[warning]);
+    set(in_seconds);
     let too_short = READER
         .sees_with(&cluster, Code::SettingUnsafe, "login_life_ms = 300 is")
         .advises("physical", "policy set");
+    let (_, status) = cluster.operator(&["status"]);
+    assert!(status.contains("But a value in the policy"), "{status}");
     set(shown);
     too_short.goes(&cluster);
 }

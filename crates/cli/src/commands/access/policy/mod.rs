@@ -74,6 +74,9 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         for warning in passkeys::warnings(&old, &new) {
             output.note(&format!("warning: {warning}"));
         }
+        for problem in server::health::policy::unusable_settings(&new) {
+            output.note(&format!("warning: {problem}"));
+        }
         // Show the effect on enrolled passkeys before the operator signs.
         if old != new && !flags.change.dry_run && AllowList::from_policy(&new).is_some() {
             let preview = Change {

@@ -158,6 +158,9 @@ fn served(survey: &Survey<'_>, centre: &CentreName, findings: &Findings) -> Heal
             text += &format!(" But {how} through {}.", names.join(" or "));
         }
     }
+    if with(Code::SettingUnsafe).any(|one| blocks(&one)) {
+        text += " But a value in the policy makes logins or set-ups fail.";
+    }
     if let Some(until) = codes_paused_until(survey) {
         let seconds = until.since(survey.now).div_ceil(1_000);
         text += &format!(" Authenticator codes are refused for another {seconds} s.");
