@@ -9,6 +9,21 @@ use tests::cluster::{Cluster, Shape};
 use super::support::{EAST, reason};
 
 #[tokio::test(flavor = "multi_thread")]
+async fn policy_may_not_need_more_approvals_than_there_are_operators() {
+    let cluster = Cluster::small(Shape::TwoCentres).await;
+    let before = cluster.policy().await;
+    let operators = u32::try_from(cluster.profile().file().operators.len()).unwrap();
+    let mut policy = before.clone();
+    policy.approvals = operators + 1;
+    for operator in [1, 2] {
+        let refused = cluster.set_policy(operator, &policy).await.unwrap_err();
+        assert_eq!(reason(&refused), "BAD_POLICY");
+    }
+    assert_eq!(cluster.policy().await, before);
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn policy_update_with_stale_etag_is_rejected_but_a_retry_succeeds() {
     let cluster = Cluster::small(Shape::TwoCentres).await;
     let mut client = PolicyServiceClient::new(cluster.dial_operator(1, EAST));

@@ -66,6 +66,18 @@ fn anchor_problems(policy: &Policy) -> Vec<String> {
     anchors.zip(1..).filter_map(problem).collect()
 }
 
+/// Describes a number of approvals that nobody could ever gather, not even to lower it again.
+fn approvals_problem(state: &State, policy: &Policy) -> Option<String> {
+    let (approvals, operators) = (policy.approvals, state.operators().count());
+    let is_raised = approvals > state.policy().approvals;
+    (is_raised && usize::try_from(approvals).is_ok_and(|needed| needed > operators)).then(|| {
+        format!(
+            "approvals = {approvals} needs as many operators, and there are {operators}; register \
+             more first with `tidemark caller register`"
+        )
+    })
+}
+
 /// Reports the enrolled passkeys that the policy's allow-list does not permit. Scans all accounts.
 fn unlisted(state: &State, policy: &Policy, list: &AllowList) -> operator::SetPolicyResponse {
     let (mut report, mut others) = (operator::SetPolicyResponse::default(), Vec::new());
@@ -160,6 +172,9 @@ async fn set(
     let invalid = anchor_problems(&policy);
     if !invalid.is_empty() {
         return Err(problems(invalid));
+    }
+    if let Some(problem) = approvals_problem(&edge.node().main().state(), &policy) {
+        return Err(problems(vec![problem]));
     }
     check_display_text("support_contact", &policy.support_contact)?;
     check_display_text("support_contact_zh_hant", &policy.support_contact_zh_hant)?;

@@ -125,10 +125,9 @@ pub(super) fn url_host(host: &Host) -> String {
     }
 }
 
-/// Whether a URL's host names the machine that uses it.
+/// Whether `localhost` leads to a URL's host. It leads to no other loopback address than these.
 pub(super) fn is_loopback(host: &str) -> bool {
-    let ip = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
-    host.eq_ignore_ascii_case("localhost") || ip.is_ok_and(|ip| ip.is_loopback())
+    host.eq_ignore_ascii_case("localhost") || matches!(host, "127.0.0.1" | "[::1]")
 }
 
 #[cfg(test)]
