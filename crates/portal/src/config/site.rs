@@ -7,7 +7,7 @@ use url::Url;
 use super::file::ConfigFile;
 use super::{Application, Brand, ConfigError, application, input};
 
-/// What `tidemark dev` takes from a production portal's configuration.
+/// The settings that `tidemark dev` takes from a production portal's configuration.
 #[derive(Debug)]
 pub struct SiteSettings {
     /// The origin to which the applications' URLs belong.

@@ -13,7 +13,7 @@ use super::waiting::{Attempts, WaitSignal, WaitingRoom};
 use super::{Failure, Notice, Tone, Visit};
 use crate::cluster::is_closed;
 
-/// What the calls of one request share.
+/// The state that all calls of one request share.
 pub(super) struct CallContext {
     room: WaitingRoom,
     address: IpAddr,

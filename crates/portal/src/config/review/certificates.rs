@@ -10,7 +10,7 @@ use x509_parser::extensions::GeneralName;
 use crate::config::file::certificates;
 use crate::config::input::ConfigError;
 
-/// What a certificate file is used for.
+/// The purpose of a certificate file.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Purpose<'a> {
     /// A listener's chain, with the host name that browsers use if that is known.

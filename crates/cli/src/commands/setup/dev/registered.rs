@@ -1,4 +1,4 @@
-//! What a team has registered with production's commands. A reset registers it again.
+//! A team's own applications, callers and settings. A reset registers them again.
 
 use std::collections::BTreeSet;
 
