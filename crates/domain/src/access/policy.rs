@@ -28,6 +28,9 @@ pub const ACTIVATIONS_AN_HOUR_MAX: u32 = 3;
 /// Upper limit for `totp_early_ms` (S8).
 pub const TOTP_EARLY_MS_MAX: u64 = 30 * SECOND_MS;
 
+/// Upper limit for `password_history` (S17).
+pub const PASSWORD_HISTORY_MAX: u32 = 4;
+
 const SUPPORT_BYTES_MAX: usize = 256;
 
 /// The cluster's limits and settings, which operators control.
@@ -116,6 +119,21 @@ pub struct Policy {
     /// two operators. It needs rules version 7.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub two_operator_waivers: bool,
+    /// The fewest characters of a new password, where that is more than S15 requires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_min_length: Option<u32>,
+    /// How many of a person's latest passwords, including the current one, cannot be chosen again.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub password_history: u32,
+    /// The first wait after wrong passwords, if it is not the minute of S13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_first_wait_ms: Option<u64>,
+    /// An account that is not used for this many days is suspended, after a warning.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub suspend_unused_days: Option<u32>,
+    /// Each account's access falls due for a review after this many days.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access_review_days: Option<u32>,
     /// The settings for passkeys; `None` if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passkeys: Option<Box<PasskeySettings>>,
@@ -125,8 +143,8 @@ fn enabled() -> bool {
     true
 }
 
-pub(crate) fn is_zero(value: &u64) -> bool {
-    *value == 0
+pub(crate) fn is_zero<T: From<u8> + PartialEq>(value: &T) -> bool {
+    *value == T::from(0)
 }
 
 /// The support contact shown to users, in both languages (R11, R12).
@@ -190,6 +208,11 @@ impl Default for Policy {
             credential_import_closed: false,
             phishing_resistant_administrators: false,
             two_operator_waivers: false,
+            password_min_length: None,
+            password_history: 0,
+            password_first_wait_ms: None,
+            suspend_unused_days: None,
+            access_review_days: None,
             passkeys: None,
         }
     }
@@ -221,6 +244,15 @@ impl Policy {
     /// Whether any setting needs rules version 5 (see `apply::rules`).
     pub(crate) fn has_authenticator_settings(&self) -> bool {
         !self.recovery_codes || self.phishing_resistant_administrators || self.passkeys.is_some()
+    }
+
+    /// Whether any setting needs rules version 8 (see `apply::rules`).
+    pub(crate) fn has_routine_controls(&self) -> bool {
+        self.password_min_length.is_some()
+            || self.password_history > 0
+            || self.password_first_wait_ms.is_some()
+            || self.suspend_unused_days.is_some()
+            || self.access_review_days.is_some()
     }
 
     /// The number of operators that `two_operator_waivers` needs. With one of them on hold, the
@@ -359,6 +391,27 @@ impl Policy {
         check(
             self.revocation_grace_ms <= 30 * 24 * HOUR_MS,
             "revocation_grace_ms must be at most 30 days' worth",
+        );
+        check(
+            (self.password_min_length).is_none_or(|length| (8..=64).contains(&length)),
+            "password_min_length must be from 8 to 64",
+        );
+        check(
+            self.password_history <= PASSWORD_HISTORY_MAX,
+            "password_history must be from 0 to 4",
+        );
+        check(
+            (self.password_first_wait_ms)
+                .is_none_or(|ms| (MINUTE_MS..=30 * MINUTE_MS).contains(&ms)),
+            "password_first_wait_ms must be from a minute's to 30 minutes' worth",
+        );
+        check(
+            (self.suspend_unused_days).is_none_or(|days| (30..=731).contains(&days)),
+            "suspend_unused_days must be from 30 to 731; leave it out to suspend nobody",
+        );
+        check(
+            (self.access_review_days).is_none_or(|days| (30..=731).contains(&days)),
+            "access_review_days must be from 30 to 731; leave it out to have no due dates",
         );
         check(
             (1..=SUPPORT_BYTES_MAX).contains(&self.support_contact.len()),

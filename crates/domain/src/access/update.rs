@@ -256,6 +256,11 @@ const POLICY: &[Field<Policy>] = &[
     field!(V6, Some, credential_import_closed),
     field!(V6, passkey_settings, enforce_allow_list),
     field!(V7, Some, two_operator_waivers),
+    field!(V8, Some, password_min_length),
+    field!(V8, Some, password_history),
+    field!(V8, Some, password_first_wait_ms),
+    field!(V8, Some, suspend_unused_days),
+    field!(V8, Some, access_review_days),
 ];
 
 const APPLICATION: &[Field<Settings>] = &[

@@ -9,7 +9,7 @@ use crate::access::{approval, policy};
 use crate::access::{keys, registration, script, update};
 use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::request;
-use crate::apply::rules::{V1, V2, V3, V5, V6, V7, needed_if};
+use crate::apply::rules::{V1, V2, V3, V5, V6, V7, V8, needed_if};
 use crate::audit::Kind;
 use crate::audit::outage::Outage;
 use crate::auth::authenticator::allow_list;
@@ -171,7 +171,8 @@ impl Command {
                             || policy.self_service_reset,
                         V6,
                     ))
-                    .max(needed_if(policy.two_operator_waivers, V7));
+                    .max(needed_if(policy.two_operator_waivers, V7))
+                    .max(needed_if(policy.has_routine_controls(), V8));
                 declare("SetPolicy", Kind::PolicySet, rules, Removes::Policy).plain()
             }
             Self::SetRevocationList(list) => {

@@ -210,6 +210,11 @@ fn breaks_policy_rule(policy: &Policy, rule: &PolicyRule) -> Option<bool> {
         PolicyRule::NoSelfServiceReset => policy.self_service_reset,
         PolicyRule::NoCredentialImport => !policy.credential_import_closed,
         PolicyRule::TwoOperatorWaivers => !policy.two_operator_waivers,
+        PolicyRule::PasswordLength(least) => policy.password_min_length < Some(*least),
+        PolicyRule::PasswordHistory(least) => policy.password_history < *least,
+        PolicyRule::FirstWait(least) => policy.password_first_wait_ms < Some(*least),
+        PolicyRule::UnusedDays(most) => policy.suspend_unused_days.is_none_or(|own| own > *most),
+        PolicyRule::ReviewDays(most) => policy.access_review_days.is_none_or(|own| own > *most),
         PolicyRule::NoRecoveryCodes => policy.recovery_codes,
         PolicyRule::PhishingResistantAdministrators => !policy.phishing_resistant_administrators,
         PolicyRule::NoScope(option, scope) => policy.institution().offers().any(|offer| {

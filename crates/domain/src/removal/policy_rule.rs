@@ -79,6 +79,16 @@ pub enum PolicyRule {
     EnforceAllowList,
     /// `two_operator_waivers` is on.
     TwoOperatorWaivers,
+    /// `password_min_length` is at least this.
+    PasswordLength(u32),
+    /// `password_history` is at least this.
+    PasswordHistory(u32),
+    /// `password_first_wait_ms` is at least this.
+    FirstWait(u64),
+    /// `suspend_unused_days` is set, and at most this.
+    UnusedDays(u32),
+    /// `access_review_days` is set, and at most this.
+    ReviewDays(u32),
 }
 
 impl PolicyRule {
@@ -104,6 +114,11 @@ impl PolicyRule {
             credential_import_closed,
             phishing_resistant_administrators,
             two_operator_waivers,
+            password_min_length,
+            password_history,
+            password_first_wait_ms,
+            suspend_unused_days,
+            access_review_days,
             passkeys,
             institution: _, // Read below, with its default.
             // These decide nobody's access.
@@ -132,6 +147,7 @@ impl PolicyRule {
             Self::Activations(*activations_an_hour),
             Self::EmailHold(*email_hold_ms),
             Self::Approvals(*approvals),
+            Self::PasswordHistory(*password_history),
         ];
         rules.extend(revocation_list_required.then_some(Self::RevocationListRequired));
         rules.extend((!recovery_codes).then_some(Self::NoRecoveryCodes));
@@ -141,6 +157,10 @@ impl PolicyRule {
             phishing_resistant_administrators.then_some(Self::PhishingResistantAdministrators),
         );
         rules.extend(two_operator_waivers.then_some(Self::TwoOperatorWaivers));
+        rules.extend(password_min_length.map(Self::PasswordLength));
+        rules.extend(password_first_wait_ms.map(Self::FirstWait));
+        rules.extend(suspend_unused_days.map(Self::UnusedDays));
+        rules.extend(access_review_days.map(Self::ReviewDays));
         for offer in before.institution().offers() {
             let (old, kept) = (offer.definition, after.institution().scopes(offer.option()));
             let lost = dropped(&old.scopes, kept);
@@ -227,6 +247,17 @@ impl PolicyRule {
                 policy.phishing_resistant_administrators = true
             }
             Self::TwoOperatorWaivers => policy.two_operator_waivers = true,
+            Self::PasswordLength(least) => {
+                policy.password_min_length = policy.password_min_length.max(Some(*least));
+            }
+            Self::PasswordHistory(least) => {
+                policy.password_history = policy.password_history.max(*least);
+            }
+            Self::FirstWait(least) => {
+                policy.password_first_wait_ms = policy.password_first_wait_ms.max(Some(*least));
+            }
+            Self::UnusedDays(most) => shorten(&mut policy.suspend_unused_days, *most),
+            Self::ReviewDays(most) => shorten(&mut policy.access_review_days, *most),
             Self::NoScope(option, scope) => {
                 let mut institution = policy.institution().clone();
                 for application in &mut institution.applications {
@@ -242,6 +273,11 @@ impl PolicyRule {
             }
         }
     }
+}
+
+/// Limits a period, which is endless while it is not set.
+fn shorten(days: &mut Option<u32>, most: u32) {
+    *days = Some(days.map_or(most, |own| own.min(most)));
 }
 
 /// Limits an allow-list, which allows everything while it is empty. Returns false, and changes
@@ -274,6 +310,11 @@ impl fmt::Display for PolicyRule {
             Self::NoRelyingParty(id) => write!(f, "passkeys for {id}"),
             Self::EnforceAllowList => f.write_str("enrolled passkeys outside the allow-list"),
             Self::TwoOperatorWaivers => f.write_str("one operator's waivers of thefts and keys"),
+            Self::PasswordLength(least) => write!(f, "password_min_length below {least}"),
+            Self::PasswordHistory(least) => write!(f, "password_history below {least}"),
+            Self::FirstWait(least) => write!(f, "password_first_wait_ms below {least}"),
+            Self::UnusedDays(most) => write!(f, "suspend_unused_days unset or above {most}"),
+            Self::ReviewDays(most) => write!(f, "access_review_days unset or above {most}"),
             Self::OnlyAnchors(_) => f.write_str("passkeys under unlisted anchors"),
             Self::OnlyModels(_) => f.write_str("passkeys of unlisted models"),
         }

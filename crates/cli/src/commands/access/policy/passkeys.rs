@@ -8,7 +8,28 @@ use serde_json::{Value, json};
 use crate::render::Output;
 
 /// Keys that the node omits while they have their default, each with its comment.
-const OMITTED_KEYS: [(&str, &str); 5] = [
+const OMITTED_KEYS: [(&str, &str); 10] = [
+    (
+        "password_min_length",
+        "# To require longer passwords:\n# password_min_length = 12\n",
+    ),
+    (
+        "password_history",
+        "# To refuse a person's latest passwords:\n# password_history = 4\n",
+    ),
+    (
+        "password_first_wait_ms",
+        "# To make people wait 30 minutes after ten wrong passwords:\n\
+         # password_first_wait_ms = 1800000\n",
+    ),
+    (
+        "suspend_unused_days",
+        "# To suspend unused accounts, after a warning:\n# suspend_unused_days = 90\n",
+    ),
+    (
+        "access_review_days",
+        "# To have firms review access every quarter:\n# access_review_days = 92\n",
+    ),
     (
         "two_operator_waivers",
         "# To require two operators for waiving a theft, or a retired key or secret:\n\
