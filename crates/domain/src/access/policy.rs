@@ -246,13 +246,43 @@ impl Policy {
         !self.recovery_codes || self.phishing_resistant_administrators || self.passkeys.is_some()
     }
 
-    /// Whether any setting needs rules version 8 (see `apply::rules`).
+    /// Returns each routine control's key, and its value if it is on.
+    fn routine_controls(&self) -> [(&'static str, Option<u64>); 5] {
+        let history = Some(self.password_history).filter(|count| *count > 0);
+        [
+            (
+                "password_min_length",
+                self.password_min_length.map(u64::from),
+            ),
+            ("password_history", history.map(u64::from)),
+            ("password_first_wait_ms", self.password_first_wait_ms),
+            (
+                "suspend_unused_days",
+                self.suspend_unused_days.map(u64::from),
+            ),
+            ("access_review_days", self.access_review_days.map(u64::from)),
+        ]
+    }
+
+    /// Whether any routine control is on. These need rules version 8 (see `apply::rules`).
     pub(crate) fn has_routine_controls(&self) -> bool {
-        self.password_min_length.is_some()
-            || self.password_history > 0
-            || self.password_first_wait_ms.is_some()
-            || self.suspend_unused_days.is_some()
-            || self.access_review_days.is_some()
+        self.routine_controls()
+            .iter()
+            .any(|(_, value)| value.is_some())
+    }
+
+    /// Describes the routine controls that differ in `new`, for auditors. `None` if none does.
+    pub(crate) fn describe_changed_controls(&self, new: &Self) -> Option<String> {
+        let text = |value: Option<u64>| value.map_or_else(|| "off".to_owned(), |it| it.to_string());
+        let pairs = self
+            .routine_controls()
+            .into_iter()
+            .zip(new.routine_controls());
+        let changes: Vec<_> = pairs
+            .filter(|(old, new)| old != new)
+            .map(|((key, old), (_, new))| format!("{key} from {} to {}", text(old), text(new)))
+            .collect();
+        (!changes.is_empty()).then(|| changes.join(", "))
     }
 
     /// The number of operators that `two_operator_waivers` needs. With one of them on hold, the

@@ -10,6 +10,7 @@ use crate::directory::account::leaving::LeavingDate;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{ApplicationId, CentreName, NodeId, SessionId};
 use crate::primitives::time::UnixMs;
+use crate::schedule::calendar::Day;
 use crate::schedule::session::withdrawn::WindowFacts;
 use crate::sso::role::Role;
 use crate::topology::cluster::KeyPin;
@@ -80,6 +81,15 @@ pub enum Facts {
     Role(Role),
     /// The account's new leaving date, or the one that caused its suspension.
     LeavingDate(Option<Box<LeavingDate>>),
+    /// An unused account was warned, or was suspended after that warning.
+    Unused {
+        /// The latest of its creation, its last resume and its last login.
+        since: UnixMs,
+        /// The time of the warning.
+        warned_at: UnixMs,
+        /// The last day on which a login would prevent the suspension.
+        last_day: Day,
+    },
     /// This authenticator was added, renamed or removed, or this passkey was used for a login.
     Authenticator {
         /// Its id within the account.
@@ -348,6 +358,7 @@ impl Facts {
             | Self::Refusal { .. }
             | Self::RefusedAttempts { .. }
             | Self::Outage(_)
+            | Self::Unused { .. }
             | Self::MachineKey { .. }
             | Self::Withdrawal(_) => return None,
         }

@@ -319,6 +319,8 @@ pub enum Kind {
     ApprovalWithdrawn,
     /// A period in which people could not log in has ended.
     OutageRecorded,
+    /// An unused account was warned that it will be suspended.
+    UnusedWarned,
     /// A key was added to a machine.
     MachineKeyAdded,
     /// A machine's key was removed.
@@ -489,6 +491,7 @@ impl Kind {
             | Self::SigningKeyAdded
             | Self::ClientAuthorized
             | Self::ClientTokenIssued
+            | Self::UnusedWarned
             | Self::MachineKeyExpiring
             | Self::MachineTokenIssued
             | Self::ClientTokenRevoked

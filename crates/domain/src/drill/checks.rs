@@ -168,6 +168,7 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::AdditionBegun,
     Kind::Repeated,
     Kind::RemindersSent,
+    Kind::UnusedWarned,
     Kind::ForgottenTold,
     Kind::NoticeSent,
     Kind::NoticeGivenUp,
@@ -290,6 +291,7 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         attempts: _,          // A login changes it.
         passwords_set: _,     // Reflected in the passwords' versions.
         last_login: _,        // A login changes it.
+        usage: _,             // The times of other changes, and a warning.
         taken_at: _,          // Only the time of another change.
         transfer: _,          // Changes only with an initiation or a deletion.
         last_counters: _,     // Set only by a deletion.

@@ -13,6 +13,7 @@ use crate::auth::authenticator::passkey;
 use crate::auth::factor::Ciphertext;
 use crate::auth::migration::ParticipantTerms;
 use crate::directory::account::transfer::name_digests;
+use crate::directory::account::unused::Usage;
 use crate::directory::account::{Account, By, Status};
 use crate::directory::notice;
 use crate::directory::participant::Participant;
@@ -197,6 +198,7 @@ fn put_account(state: &mut State, mut account: Account, approval: &Retired) -> E
         otp.inventory.recovery = None;
     }
     account.taken_at = Some(approval.at);
+    account.usage = Usage::created_now(state);
     state.short_lived.tokens.end_for_account(&account.id);
     state.put_account(account.clone());
     state.outbox.note_only(&account, notice::Kind::Recovered);

@@ -355,6 +355,10 @@ fn suspension_in(row: &Row, unnamed: &OperatorId) -> Option<Suspension> {
             let cause = SuspensionCause::LeavingDate;
             return Some(Suspension::new(cause, row.at, &date.by, ""));
         }
+        (Kind::AccountSuspended, Some(Facts::Unused { .. })) => {
+            let cause = SuspensionCause::Unused;
+            return Some(Suspension::new(cause, row.at, &By::Policy, ""));
+        }
         (Kind::AccountSuspended, _) => (SuspensionCause::Decision, given),
         _ => return None,
     };

@@ -154,7 +154,7 @@ pub(crate) fn login_refusal(state: &State, account: &Account, method: Method) ->
 pub(crate) fn blocks_request(state: &State, request: &ChangeRequest) -> bool {
     let maker = match &request.maker {
         By::Account(id) => Some(id),
-        By::Operator(_) => None,
+        By::Operator(_) | By::Policy => None,
     };
     let accounts = maker.into_iter().chain([&request.account]);
     let mut all = accounts.flat_map(|id| on(state, &AccessTarget::Account(id.clone())));

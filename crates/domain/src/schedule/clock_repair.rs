@@ -18,7 +18,7 @@ use crate::auth::factor::Channel;
 use crate::auth::login::Unknown;
 use crate::auth::migration::{Methods, Migration, ParticipantTerms, Switch};
 use crate::auth::totp;
-use crate::directory::account::Account;
+use crate::directory::account::{Account, unused};
 use crate::line::{self, LineId};
 use crate::primitives::time::UnixMs;
 use crate::removal::ledger;
@@ -69,6 +69,7 @@ impl ClockRepair {
         line::end_with_floor(state, self.to);
         Retention::update(state, |retention| retention.repair_clock(self.to));
         self.repair_accounts(state, ahead_ms);
+        unused::repair_clock(state, self.to);
         self.repair_unknown_ids(state, ahead_ms);
         if state.rules().judges_switches_by_effect() {
             self.repair_switches(state, from);

@@ -12,6 +12,7 @@ use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 
 use crate::directory::account::Account;
+use crate::directory::account::unused::Usage;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding::encode;
 use crate::primitives::id::ClusterId;
@@ -82,6 +83,7 @@ pub(crate) fn put_new_account(state: &mut State, mut account: Account) {
         .has_subject_ids()
         .then(|| SubjectId::derive(&origin));
     account.subject = account.subject.or(subject);
+    account.usage = Usage::created_now(state);
     state.put_account(account);
 }
 

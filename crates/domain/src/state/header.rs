@@ -115,6 +115,12 @@ pub struct Header {
     /// A machine's assertion is refused if it was issued at or before this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assertion_floor: Option<UnixMs>,
+    /// The upgrade to rules version 8, if there were accounts before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage_stored_from: Option<UnixMs>,
+    /// Rises whenever all warnings to unused accounts are voided.
+    #[serde(default, skip_serializing_if = "crate::access::policy::is_zero")]
+    pub warning_generation: u64,
 }
 
 impl Header {
@@ -156,6 +162,8 @@ impl Header {
             witness: None,
             tenure_generation: 0,
             assertion_floor: None,
+            usage_stored_from: None,
+            warning_generation: 0,
         }
     }
 }

@@ -330,6 +330,7 @@ pub(crate) fn begin(
     crate::schedule::session::withdrawn::note_restore(state, context.now);
     line::end_with_floor(state, context.now);
     crate::auth::authenticator::recovery::void_all(state);
+    crate::directory::account::unused::void_warnings(state);
     state.sso.drop_copied_logins();
     crate::sso::subject::pin_first_cluster(state);
     state.header.line = LineId::Main;

@@ -20,6 +20,7 @@ use crate::audit::{Event, Facts, Kind, retention};
 use crate::auth::authenticator::{allow_list, passkey};
 use crate::auth::institution;
 use crate::auth::portal::Portal;
+use crate::directory::account::unused;
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{
@@ -503,8 +504,9 @@ pub(crate) fn set_policy(
     let mut effect = Effect::done(approved, Event::new(Kind::ActApproved).detail(detail));
     if counted.have >= counted.need {
         protection::policy_changes(state, context, policy);
+        let mut approved = event.approved(counted.act);
+        approved.detail = state.policy.describe_changed_controls(policy);
         put_policy(state, policy);
-        let approved = event.approved(counted.act);
         effect.events.push(approved);
     }
     effect
@@ -530,6 +532,7 @@ pub(crate) fn may_set(state: &State, context: &Context<'_>) -> Result<(), Reject
 pub(crate) fn put_policy(state: &mut State, policy: &Policy) {
     institution::end_changed_logins(state, policy);
     allow_list::end_refused_logins(state, policy);
+    unused::follow_policy(state, policy);
     if policy.phishing_resistant_administrators {
         let tokens = &mut state.short_lived.tokens;
         tokens.end_where(|token| passkey::is_too_weak(policy, token.class, token.factor()));
@@ -541,10 +544,14 @@ pub(crate) fn put_policy(state: &mut State, policy: &Policy) {
 fn set_rules(state: &mut State, to: u32) -> Vec<Event> {
     let had_ledger = state.rules().holds_removals();
     let had_facts = state.rules().keeps_lasting_removals();
+    let had_usage = state.rules().suspends_unused_accounts();
     state.header.rules_version = state.header.rules_version.max(to);
     let mut events = Vec::new();
     if !had_ledger && state.rules().holds_removals() {
         events = crate::removal::legacy::upgrade(state);
+    }
+    if !had_usage && state.rules().suspends_unused_accounts() && state.accounts_count() > 0 {
+        state.header.usage_stored_from = Some(state.header.clock);
     }
     if !had_facts && state.rules().keeps_lasting_removals() {
         events.extend(crate::removal::lasting::upgrade(state));

@@ -26,6 +26,7 @@ impl SuspensionNote {
                     t.suspension_decision(&time, who)
                 }
                 SuspensionCause::LeavingDate => t.suspension_leaving_date(&time, who),
+                SuspensionCause::Unused => t.suspension_unused(&time),
                 SuspensionCause::Import => t.suspension_import(&time, who),
                 SuspensionCause::Repeat => t.suspension_repeat(&time, who),
             };

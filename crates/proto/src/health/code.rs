@@ -233,6 +233,9 @@ catalogue! {
     /// A participant has accounts, but no active administrator.
     AdministratorMissing = "ADMINISTRATOR_MISSING", "status",
         "docs/operate/findings.md#a-firm-without-an-administrator";
+    /// Canaries, or a participant's last two administrators, are unused but not suspended.
+    UnusedAccountsSpared = "UNUSED_ACCOUNTS_SPARED", "status",
+        "docs/rules/accounts.md#unused-accounts";
     /// A shadow drill runs beside production.
     ShadowDrillRunning = "SHADOW_DRILL_RUNNING", "status",
         "docs/runbooks/shadow-drill.md";

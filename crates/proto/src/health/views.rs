@@ -56,7 +56,10 @@ pub fn joined_request<'a>(
         witness_problem: node.witness_problem.clone(),
         ..NodeStatus::default()
     }));
-    (!responding_nodes.is_empty()).then_some(GetStatusRequest { responding_nodes })
+    (!responding_nodes.is_empty()).then_some(GetStatusRequest {
+        responding_nodes,
+        name_accounts: true,
+    })
 }
 
 #[cfg(test)]

@@ -128,6 +128,7 @@ pub(crate) mod tests {
             attempts: Default::default(),
             passwords_set: 1,
             last_login: None,
+            usage: Default::default(),
             taken_at: None,
             leaving: None,
             last_counters: None,

@@ -19,6 +19,7 @@ use domain::auth::factor::{ChannelKind, Method, Otp, Reset};
 use domain::auth::migration::{Methods, Switch};
 use domain::auth::portal::Portal;
 use domain::directory::account::leaving::has_left;
+use domain::directory::account::unused;
 use domain::directory::account::{Account, Class, SetUp, Stage, Status};
 use domain::primitives::digest::Digest;
 use domain::primitives::id::{AccountId, ParticipantId};
@@ -446,6 +447,13 @@ pub fn account(state: &State, stored: &Account) -> account::Account {
         channel: channel(otp.map(|otp| otp.channel.kind())).into(),
         has_card: stored.card.is_some(),
         last_login_time: stored.last_login.map(time),
+        create_time: stored.usage.created_at.map(time),
+        unused_since_time: unused::last_use(state, stored)
+            .filter(|_| !stored.deleted())
+            .map(time),
+        log_in_by_date: text_or_empty(
+            unused::standing_warning(state, stored, state.header().clock).map(|one| one.last_day),
+        ),
         etag: stored.shown_etag(state).to_string(),
         title: stored.title.clone(),
         email_codes_from_time: stored

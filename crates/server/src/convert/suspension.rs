@@ -22,6 +22,7 @@ fn cause(cause: SuspensionCause) -> wire::SuspensionCause {
         SuspensionCause::Theft => wire::SuspensionCause::Theft,
         SuspensionCause::Decision => wire::SuspensionCause::Decision,
         SuspensionCause::LeavingDate => wire::SuspensionCause::LeavingDate,
+        SuspensionCause::Unused => wire::SuspensionCause::Unused,
         SuspensionCause::Import => wire::SuspensionCause::Import,
         SuspensionCause::Repeat => wire::SuspensionCause::Repeat,
         SuspensionCause::Unknown => wire::SuspensionCause::Unspecified,
@@ -32,5 +33,6 @@ pub(crate) fn actor_name(actor: &By) -> String {
     match actor {
         By::Account(id) => format!("account/{id}"),
         By::Operator(id) => format!("operator/{id}"),
+        By::Policy => "policy".to_owned(),
     }
 }

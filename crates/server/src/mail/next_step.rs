@@ -67,14 +67,18 @@ impl Recipient {
                 .to_owned(),
             );
         }
-        if is_new || matches!(kind, Kind::Reminder) {
+        let is_warning = matches!(kind, Kind::Unused(_));
+        if is_warning && self.set_up.is_some() {
+            lines.push(t.unused_not_set_up.to_owned());
+        }
+        if is_new || is_warning || matches!(kind, Kind::Reminder) {
             lines.push(if institution.is_empty() {
                 t.page_unnamed.to_owned()
             } else {
                 t.page(institution)
             });
         }
-        let names_page = is_new || matches!(kind, Kind::Reminder | Kind::NextStep(_));
+        let names_page = is_new || is_warning || matches!(kind, Kind::Reminder | Kind::NextStep(_));
         if names_page && self.is_administrator {
             lines.push(t.page_for_administrators.to_owned());
         }

@@ -11,7 +11,7 @@ use domain::directory::notice::forgotten::Restriction;
 use domain::directory::notice::{self, Kind};
 use domain::primitives::id::SessionId;
 use domain::schedule::calendar::Zone;
-use domain::{LineRef, State, UnixMs};
+use domain::{AccountId, LineRef, State, UnixMs};
 use texts::{Language, NoticeTexts};
 
 use super::next_step::{self, Recipient};
@@ -89,6 +89,9 @@ impl Notice {
             | Kind::KeyExpiring(..) => t.subject_machine,
             Kind::RequestsWaiting => t.subject_requests,
             Kind::Reminder => t.subject_reminder,
+            Kind::Unused(_) => t.subject_unused,
+            Kind::UnusedSummary(_) => t.subject_unused_summary,
+            Kind::SuspendedAsUnused => t.subject_suspended_as_unused,
             Kind::Welcome => t.subject_welcome,
             Kind::CredentialsImported => t.subject_moved,
             Kind::NextStep(_) | Kind::LoginNextStep(_) => t.subject_next_step,
@@ -131,8 +134,9 @@ impl Notice {
         let event = lines.join("\n");
         let needs_no_warning = matches!(
             self.notice.kind,
-            Kind::NotCarriedForward { .. } | Kind::Reminder | Kind::RequestsWaiting
-        ) || matches!(&self.notice.kind, Kind::Machine(_, about) if matches!(**about, Kind::KeyExpiring(..)));
+            Kind::NotCarriedForward { .. } | Kind::RequestsWaiting
+        ) || self.notice.kind.is_routine()
+            || matches!(&self.notice.kind, Kind::Machine(_, about) if matches!(**about, Kind::KeyExpiring(..)));
         let contact = match needs_no_warning {
             true => t.questions(support),
             false => t.unexpected(support),
@@ -217,6 +221,16 @@ fn describe(t: &NoticeTexts, kind: &Kind, zone: &Zone) -> String {
             return not_carried_forward(t, session, changes, *restriction, zone);
         }
         Kind::Reminder => t.reminder,
+        Kind::Unused(last_day) => return t.unused(&last_day.to_string()),
+        Kind::UnusedSummary(summary) => {
+            let named = Vec::from_iter(summary.named.iter().map(AccountId::as_str));
+            return t.unused_summary(
+                &summary.count.to_string(),
+                &summary.last_day.to_string(),
+                &named.join(t.language.comma()),
+            );
+        }
+        Kind::SuspendedAsUnused => t.suspended_as_unused,
         Kind::Machine(machine, about) => {
             return t.machine(&describe_for_machine(t, about, zone), machine.as_str());
         }
@@ -240,6 +254,7 @@ fn describe_for_machine(t: &NoticeTexts, kind: &Kind, zone: &Zone) -> String {
     let text = match kind {
         Kind::Welcome => t.machine_created,
         Kind::Suspended => t.machine_suspended,
+        Kind::SuspendedAsUnused => t.machine_suspended_as_unused,
         Kind::Resumed => t.machine_resumed,
         Kind::Deleted => t.machine_deleted,
         Kind::Recovered => t.machine_recovered,

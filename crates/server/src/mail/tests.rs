@@ -256,6 +256,8 @@ fn kinds() -> Vec<Kind> {
         },
         Kind::Reminder,
         Kind::NextStep(domain::directory::notice::next_step::NextStep::LogIn),
+        Kind::Unused("2023-06-24".parse().unwrap()),
+        Kind::SuspendedAsUnused,
         Kind::LoginNextStep(domain::directory::notice::next_step::NextStep::SetUpAuthenticator),
         Kind::RequestsWaiting,
         Kind::AuthenticatorAdded(ChannelKind::Passkey),

@@ -259,6 +259,7 @@ impl Node {
             }
         });
         tasks.spawn("leavers", crate::tasks::leavers::run(edge.clone()));
+        tasks.spawn("unused", crate::tasks::unused_accounts::run(edge.clone()));
         tasks.spawn("outages", crate::tasks::outages::run(edge.clone()));
         tasks.spawn("logouts", logouts.run(edge.clone()));
         tasks.spawn("keys", key_watcher::run(edge.clone()));

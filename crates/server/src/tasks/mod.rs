@@ -11,3 +11,4 @@ pub(crate) mod outages;
 pub(crate) mod refused_attempts;
 pub(crate) mod revocation_lists;
 pub(crate) mod trust;
+pub(crate) mod unused_accounts;

@@ -123,6 +123,7 @@ console-suspend-text = The user is logged out and cannot log in until two admini
 console-suspension-theft = This account was reported stolen by { $who } at { $time }.
 console-suspension-decision = Suspended by { $who } at { $time }.
 console-suspension-leaving-date = Suspended at { $time }, after the leaving date that { $who } approved.
+console-suspension-unused = Suspended at { $time }, because the account was still unused after a warning.
 console-suspension-import = Imported as suspended by { $who } at { $time }.
 console-suspension-repeat = Suspended by { $who } at { $time }, to repeat a removal of access that had been discarded or lost.
 console-resume = Resume

@@ -62,6 +62,9 @@ notice-subject-discarded = A change was discarded
 notice-subject-stolen = Your account was reported stolen
 notice-subject-requests = Requests are waiting for you
 notice-subject-reminder = Set up two-factor authentication
+notice-subject-unused = Log in to keep your account
+notice-subject-unused-summary = Unused accounts of your firm will be suspended
+notice-subject-suspended-as-unused = Your unused account was suspended
 notice-subject-welcome = Welcome: set up your account
 notice-subject-added = An authenticator was added
 notice-subject-removed = An authenticator was removed
@@ -73,6 +76,7 @@ notice-subject-key-expiring = A machine's key expires soon
 notice-machine = Your firm's machine { $machine }: { $event }
 notice-machine-created = it was created. Its page in the console shows its keys and roles.
 notice-machine-suspended = it was suspended.
+notice-machine-suspended-as-unused = it was suspended, because it had not requested a token for a long time. If you still need it, two administrators can resume it.
 notice-machine-resumed = it was resumed.
 notice-machine-deleted = it was deleted.
 notice-machine-recovered = it was recovered from a backup. Its page in the console shows which keys it still has.
@@ -119,6 +123,15 @@ notice-reported-stolen =
     Your account was reported stolen, and is suspended. Its logins, passwords, authenticators, recovery codes and smartcard no longer work.
     To get it back, speak to your administrator or support. They check your e-mail address, resume the account and read out a spoken code. You then set up two-factor authentication again on the login page.
 notice-suspended = Your account was suspended.
+notice-unused =
+    Your account has not been used for a long time. To keep it, log in by the end of { $day }. Otherwise it will be suspended.
+    A login does not count if the page says that its changes are discarded, as in a drill.
+notice-unused-not-set-up = If you cannot log in yet, first choose "Set up two-factor authentication" on the login page.
+notice-unused-summary =
+    Accounts of your firm that will be suspended unless they are used by the end of { $day }: { $count }.
+    They include { $named }. The console's home page links to all of them.
+    Each person who has an e-mail address was warned. A machine must get a token. A login in a drill whose changes are discarded does not count.
+notice-suspended-as-unused = Your account was suspended, because it had not been used for a long time. If you still need it, ask your administrator or support to resume it. Your password and authenticators are unchanged.
 notice-resumed = Your account was reactivated. You can log in again.
 notice-deleted = Your account was deleted.
 notice-credentials-imported =

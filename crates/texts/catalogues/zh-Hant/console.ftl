@@ -123,6 +123,7 @@ console-suspend-text = 用戶將被登出，直至兩位管理員恢復帳戶前
 console-suspension-theft = { $who } 於 { $time } 報告此帳戶被盜用。
 console-suspension-decision = { $who } 於 { $time } 暫停此帳戶。
 console-suspension-leaving-date = { $who } 批准的離職日期已過，帳戶於 { $time } 暫停。
+console-suspension-unused = 此帳戶在警告後仍未被使用，已於 { $time } 暫停。
 console-suspension-import = { $who } 於 { $time } 匯入此帳戶，匯入時已屬暫停。
 console-suspension-repeat = { $who } 於 { $time } 暫停此帳戶，以重新執行一項被捨棄或遺失的移除權限操作。
 console-resume = 恢復帳戶

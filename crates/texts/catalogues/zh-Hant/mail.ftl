@@ -47,6 +47,9 @@ notice-subject-discarded = 變更已被捨棄
 notice-subject-stolen = 帳戶被盜用通知
 notice-subject-requests = 有申請待你審批
 notice-subject-reminder = 請設定雙重身份驗證
+notice-subject-unused = 請登入以保留你的帳戶
+notice-subject-unused-summary = 貴公司的閒置帳戶將被暫停使用
+notice-subject-suspended-as-unused = 你的閒置帳戶已被暫停使用
 notice-subject-welcome = 歡迎：請設定你的帳戶
 notice-subject-added = 新增驗證器通知
 notice-subject-removed = 移除驗證器通知
@@ -58,6 +61,7 @@ notice-subject-key-expiring = 機器帳戶的金鑰即將到期
 notice-machine = 貴公司的機器帳戶 { $machine }：{ $event }
 notice-machine-created = 已建立。管理台的帳戶頁面列出其金鑰及角色。
 notice-machine-suspended = 已被暫停使用。
+notice-machine-suspended-as-unused = 因長時間沒有索取權杖，已被暫停使用。如仍需使用，可由兩名管理員恢復。
 notice-machine-resumed = 已恢復使用。
 notice-machine-deleted = 已被刪除。
 notice-machine-recovered = 已從備份復原。管理台的帳戶頁面列出仍然有效的金鑰。
@@ -104,6 +108,15 @@ notice-reported-stolen =
     你的帳戶已被報告遭盜用，現已暫停使用。所有登入、密碼、驗證器、復原碼及聰明卡均已失效。
     如要取回帳戶，請聯絡管理員或支援人員。他們會核對你的電郵地址、恢復帳戶，並告知口頭驗證碼。其後請於登入頁面重新設定雙重身份驗證。
 notice-suspended = 你的帳戶已被暫停使用。
+notice-unused =
+    你的帳戶已長時間沒有使用。如要保留，請於 { $day } 結束前登入，否則帳戶將被暫停使用。
+    如頁面註明所作更改會被捨棄（例如演習期間），該次登入不會計算在內。
+notice-unused-not-set-up = 如你尚未能登入，請先於登入頁面選擇「設定雙重身份驗證」。
+notice-unused-summary =
+    貴公司有 { $count } 個帳戶如未於 { $day } 結束前使用，將被暫停使用。
+    其中包括 { $named }。管理台的主頁有完整名單的連結。
+    已登記電郵地址的用戶均已獲通知。機器帳戶須取得權杖。在更改會被捨棄的演習中登入，不會計算在內。
+notice-suspended-as-unused = 你的帳戶因長時間沒有使用，已被暫停使用。如仍需使用，請聯絡你的管理員或支援人員恢復帳戶。你的密碼及驗證器維持不變。
 notice-resumed = 你的帳戶已恢復使用。
 notice-deleted = 你的帳戶已被刪除。
 notice-credentials-imported =

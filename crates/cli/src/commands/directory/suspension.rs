@@ -10,6 +10,7 @@ pub(super) fn summary(suspension: &Suspension) -> String {
         SuspensionCause::Theft => "REPORTED STOLEN by",
         SuspensionCause::Decision | SuspensionCause::Unspecified => "suspended by",
         SuspensionCause::LeavingDate => "suspended after the leaving date, approved by",
+        SuspensionCause::Unused => "suspended as unused, by the",
         SuspensionCause::Import => "imported as suspended by",
         SuspensionCause::Repeat => "suspended in the repeat of a dropped removal by",
     };

@@ -9,6 +9,7 @@ mod nodes;
 mod outages;
 pub(crate) mod reader;
 mod removals;
+mod unused;
 mod upkeep;
 mod withdrawals;
 

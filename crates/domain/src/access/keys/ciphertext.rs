@@ -195,6 +195,7 @@ pub(crate) fn account_secrets(
         attempts: _,      // A count.
         passwords_set: _, // A count.
         last_login: _,    // A time.
+        usage: _,         // Times.
         taken_at: _,      // A time.
         methods: _,       // Switches.
         leaving: _,       // A date.

@@ -253,6 +253,8 @@ behaviours! {
         carries_early_requests,
         /// The audit trail has a record of each outage that the nodes know of.
         records_outages,
+        /// Accounts store their creation and last resume, and the policy can suspend unused ones.
+        suspends_unused_accounts,
         /// A firm can have machines. Their assertions have a floor, which rises where history is dropped.
         has_machines,
     }

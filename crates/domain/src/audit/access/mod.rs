@@ -209,6 +209,7 @@ impl<'a> AccessFields<'a> {
             attempts: _,
             passwords_set: _,
             last_login: _,
+            usage: _,
             taken_at: _,
             transfer: _,
             last_counters: _,

@@ -5,7 +5,9 @@
 
 use super::lost::{self, Resettable};
 use super::suspension::{self, Suspension, SuspensionCause};
-use super::{Account, By, Command, Status, import, leaving, review, roles, spoken_codes, stolen};
+use super::{
+    Account, By, Command, Status, import, leaving, review, roles, spoken_codes, stolen, unused,
+};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
@@ -63,6 +65,8 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             }
         }
         Command::SuspendLeavers => leaving::suspend_due(state, context),
+        Command::WarnUnused { accounts, total } => unused::warn(state, context, accounts, *total),
+        Command::SuspendUnused(accounts) => unused::suspend(state, context, accounts),
         Command::WarnOfKeyExpiry => machine::expiry::warn_due(state, context),
         Command::RemoveKey {
             account,

@@ -71,6 +71,15 @@ pub enum Command {
     },
     /// The leader suspends accounts whose leaving date is over. It needs rules version 6.
     SuspendLeavers,
+    /// The leader warns those of one firm's accounts that are unused. It needs rules version 8.
+    WarnUnused {
+        /// The accounts.
+        accounts: Vec<AccountId>,
+        /// In the firm's first entry of a pass, the number of its accounts in all entries.
+        total: Option<u32>,
+    },
+    /// The leader suspends those accounts that are unused after a warning. It needs rules version 8.
+    SuspendUnused(Vec<AccountId>),
     /// Suspends the account, and ends its logins, credentials and waiting requests. It needs rules
     /// version 6.
     ReportStolen {
@@ -214,6 +223,8 @@ impl Command {
             | Self::Import { .. }
             | Self::ImportRoles { .. }
             | Self::SuspendLeavers
+            | Self::WarnUnused { .. }
+            | Self::SuspendUnused(_)
             | Self::WarnOfKeyExpiry
             | Self::IssueActivationCodes { .. }
             | Self::Review { .. } => None,
@@ -248,6 +259,16 @@ impl Command {
                 "SuspendLeavers",
                 Kind::AccountSuspended,
                 V6,
+                Removes::Accounts,
+            )
+            .plain(),
+            Self::WarnUnused { .. } => {
+                declare("WarnUnused", Kind::UnusedWarned, V8, Nothing).plain()
+            }
+            Self::SuspendUnused(_) => declare(
+                "SuspendUnused",
+                Kind::AccountSuspended,
+                V8,
                 Removes::Accounts,
             )
             .plain(),

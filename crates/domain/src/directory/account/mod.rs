@@ -18,6 +18,7 @@ pub mod spoken_codes;
 pub(crate) mod stolen;
 pub mod suspension;
 pub mod transfer;
+pub mod unused;
 
 pub(crate) use administer::apply;
 pub use command::Command;
@@ -81,6 +82,8 @@ pub enum By {
     Account(AccountId),
     /// An operator.
     Operator(OperatorId),
+    /// Nobody: the policy's limit for unused accounts. It needs rules version 8.
+    Policy,
 }
 
 impl fmt::Display for By {
@@ -88,6 +91,7 @@ impl fmt::Display for By {
         match self {
             Self::Account(id) => write!(f, "{id}"),
             Self::Operator(id) => write!(f, "operator {id}"),
+            Self::Policy => f.write_str("the policy"),
         }
     }
 }
@@ -209,6 +213,9 @@ pub struct Account {
     pub passwords_set: u64,
     /// The last login, if any.
     pub last_login: Option<UnixMs>,
+    /// Its other uses, and its warning that it is unused.
+    #[serde(default, skip_serializing_if = "unused::Usage::is_empty")]
+    pub usage: unused::Usage,
     /// When access was last removed from this account. A request to grant access that was made
     /// before this time can no longer be approved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -434,6 +441,7 @@ impl Account {
         self.email = None;
         self.card = None;
         self.last_login = None;
+        self.usage = unused::Usage::default();
         self.taken_at = None;
         self.methods = Methods::default();
         self.roles = BTreeSet::new();
@@ -540,6 +548,7 @@ impl Imported {
             attempts: BTreeMap::new(),
             passwords_set: 0,
             last_login: None,
+            usage: unused::Usage::default(),
             taken_at: None,
             methods: Methods::default(),
             subject: None,

@@ -21,6 +21,8 @@ pub enum SuspensionCause {
     Decision,
     /// Its leaving date passed.
     LeavingDate,
+    /// It was unused for longer than the policy allows. It needs rules version 8.
+    Unused,
     /// It was imported as suspended.
     Import,
     /// An operator repeated a removal that had been dropped.

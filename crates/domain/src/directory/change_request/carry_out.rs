@@ -252,6 +252,7 @@ pub(super) fn carry_out(
         Act::Create(_) => {}
         Act::Resume => {
             suspension::resume(&mut account);
+            account.usage.note_resume(state);
             account.leaving.take_if(|date| date.ends_at <= now);
         }
         Act::SetLeavingDate(day) => {

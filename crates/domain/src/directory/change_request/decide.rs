@@ -378,6 +378,7 @@ fn maker_still_authorised(state: &State, request: &ChangeRequest) -> bool {
         By::Operator(id) => state
             .registered(&CallerId::Operator(id.clone()))
             .is_some_and(|known| known.since <= request.made_at),
+        By::Policy => false,
     }
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{HOUR_MS, PER_HOUR_MAX, forgotten, next_step, remind};
 use crate::audit;
 use crate::auth::factor::{ChannelKind, Method};
-use crate::directory::account::By;
+use crate::directory::account::{By, unused};
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, SessionId};
 use crate::primitives::time::UnixMs;
@@ -101,6 +101,12 @@ pub enum Kind {
     LoginNextStep(next_step::NextStep),
     /// Like `OtpRevoked`, to repeat the report of a loss in this history. Needs rules version 7.
     LossRepeated(SessionId),
+    /// The account will be suspended unless it is used by this day. Needs rules version 8.
+    Unused(Day),
+    /// To the firm's administrators: these accounts got that warning. Needs rules version 8.
+    UnusedSummary(Box<unused::Summary>),
+    /// The account was suspended, because it was unused. Needs rules version 8.
+    SuspendedAsUnused,
     /// To the firm's administrators: a notice about this machine. It and the rest need rules version 8.
     Machine(AccountId, Box<Kind>),
     /// The machine got this key, which works until this day.
@@ -154,11 +160,27 @@ impl Kind {
             Self::Recovered => "recovered",
             Self::NextStep(_) => "next-step",
             Self::LoginNextStep(_) => "login-next-step",
+            Self::Unused(_) => "unused",
+            Self::UnusedSummary(_) => "unused-summary",
+            Self::SuspendedAsUnused => "suspended-as-unused",
             Self::Machine(..) => "machine",
             Self::KeyAdded(..) => "key-added",
             Self::KeyRemoved(_) => "key-removed",
             Self::KeyExpiring(..) => "key-expiring",
         }
+    }
+
+    /// Whether it is a routine mail, of which there can be tens of thousands. It is sent after the
+    /// notices about an account's security.
+    #[must_use]
+    pub fn is_routine(&self) -> bool {
+        if let Self::Machine(_, about) = self {
+            return about.is_routine();
+        }
+        matches!(
+            self,
+            Self::Reminder | Self::Unused(_) | Self::UnusedSummary(_) | Self::SuspendedAsUnused
+        )
     }
 
     /// The name of the account's rate limit counter for this notice.

@@ -147,6 +147,13 @@ impl Day {
         Zone::HongKong.day_of(at)
     }
 
+    /// Returns the day that is this many days later, or earlier if the number is negative.
+    #[must_use]
+    pub fn plus_days(self, days: i64) -> Option<Self> {
+        let span = jiff::Span::new().try_days(days).ok()?;
+        self.0.checked_add(span).ok().map(Self)
+    }
+
     /// Returns the weekday.
     #[must_use]
     pub fn weekday(self) -> Weekday {

@@ -485,6 +485,7 @@ fn apply_promotion(
     }
     if terms.accepted_loss != Loss::None || terms.accepts_split_brain {
         retention::hold_after_loss(state, "a promotion");
+        crate::directory::account::unused::void_warnings(state);
     }
     if state.rules().holds_removals() {
         let gap = (terms.accepted_loss != Loss::None).then(|| Gap {

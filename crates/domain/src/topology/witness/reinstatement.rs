@@ -139,6 +139,7 @@ pub(super) fn record_loss(state: &mut State, context: &Context<'_>) -> Result<Ef
     }
     state.header.reinstatement_paused = Some(LOSS_FOUND.to_owned());
     crate::audit::retention::hold_after_loss(state, "a promotion");
+    crate::directory::account::unused::void_warnings(state);
     let epoch = state.header.epoch.saturating_sub(1);
     let event = Event::new(Kind::LossFound).detail(LOSS_FOUND);
     Ok(Effect::done(

@@ -494,6 +494,7 @@ fn check_steps(steps: Vec<(u8, u8, u8)>, done: &RefCell<Vec<Kind>>) -> TestCaseR
                     .account(maker)
                     .map(|maker| maker.participant.clone())
             }
+            account::By::Policy => panic!("the policy makes no requests"),
             account::By::Operator(_) => {
                 // Only operators register cards, even for users.
                 let brings_card = match &request.act {

@@ -13,3 +13,4 @@ pub(crate) mod participant;
 pub(crate) mod reminder;
 pub(crate) mod review;
 pub(crate) mod roles;
+pub(crate) mod unused;

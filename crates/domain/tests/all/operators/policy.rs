@@ -2,6 +2,8 @@
 
 use domain::access::policy::{Policy, SupportText};
 
+use crate::world::World;
+
 fn with_contact(english: &str, chinese: &str) -> Policy {
     Policy {
         support_contact: english.into(),
@@ -58,4 +60,25 @@ fn policy_must_allow_one_to_three_activation_codes_per_hour() {
     for (count, problems) in [(0, 1), (1, 0), (3, 0), (4, 1), (u32::MAX, 1)] {
         assert_eq!(policy(count).problems().len(), problems, "{count}");
     }
+}
+
+#[test]
+fn trail_names_each_change_of_a_routine_control() {
+    let mut world = World::in_session_1();
+    let mut detail_of = |password_min_length, password_history| {
+        world.set_policy(Policy {
+            password_min_length,
+            password_history,
+            ..world.state.policy().clone()
+        });
+        let mut rows = world.rows.iter().rev();
+        let set = rows.find(|row| row.kind == domain::audit::Kind::PolicySet);
+        set.unwrap().detail.clone().unwrap_or_default()
+    };
+    assert_eq!(
+        detail_of(Some(12), 4),
+        "password_min_length from off to 12, password_history from off to 4"
+    );
+    assert_eq!(detail_of(None, 4), "password_min_length from 12 to off");
+    assert_eq!(detail_of(None, 4), "");
 }

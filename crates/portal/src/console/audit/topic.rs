@@ -64,6 +64,7 @@ impl Topic {
                 "AccountSuspended",
                 "AccountResumed",
                 "LeavingDateSet",
+                "UnusedWarned",
                 "AccountUnlocked",
                 "AccountRenamed",
                 "AccountDeleted",

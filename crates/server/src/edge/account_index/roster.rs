@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use domain::auth::factor::Method;
 use domain::auth::migration::Switch;
-use domain::directory::account::{Account, Class};
+use domain::directory::account::{Account, Class, unused};
 use domain::directory::notice::needs_reminder;
 use domain::sso::role::Role;
 use domain::{AccountId, ParticipantId, State, UnixMs};
@@ -70,6 +70,10 @@ struct Entry {
     id: AccountId,
     summary: AccountSummary,
     last_login: Option<UnixMs>,
+    /// `None` if the account counts from the upgrade.
+    last_use: Option<UnixMs>,
+    /// Whether it has a warning, which may be void.
+    was_warned: bool,
     roles: Box<[Role]>,
     /// The search keys of the name, the address, the id and the login names, separated by line breaks.
     text: String,
@@ -95,6 +99,8 @@ impl Entry {
             id: account.id.clone(),
             summary: AccountSummary::new(state, account),
             last_login: account.last_login,
+            last_use: unused::stored_use(account),
+            was_warned: account.usage.warning.is_some(),
             roles: account.roles.iter().cloned().collect(),
             title: 0..title.len(),
             email: title.len() + 1..title.len() + 1 + email.len(),
@@ -125,8 +131,10 @@ pub(crate) struct Search {
     pub(crate) query: String,
     /// Matches only accounts of this class.
     pub(crate) class: Option<Class>,
-    /// Matches only accounts without a login at this time or later.
+    /// Matches only accounts that were not created, resumed or used at this time or later.
     pub(crate) unused_since: Option<UnixMs>,
+    /// Matches only accounts with a standing warning that they are unused.
+    pub(crate) only_warned: bool,
     /// `Unspecified` matches all accounts that are not deleted.
     pub(crate) status: AccountStatus,
     /// Empty matches every stage.
@@ -235,7 +243,17 @@ impl Roster {
     }
 
     /// Returns the ids on the requested page, and the number of all matches.
-    pub(crate) fn search(&self, search: &Search) -> (Vec<AccountId>, usize) {
+    pub(crate) fn search(
+        &self,
+        state: &State,
+        now: UnixMs,
+        search: &Search,
+    ) -> (Vec<AccountId>, usize) {
+        let upgrade = state.header().usage_stored_from;
+        let is_warned = |entry: &Entry| {
+            let account = entry.was_warned.then(|| state.account(&entry.id)).flatten();
+            account.is_some_and(|one| unused::standing_warning(state, one, now).is_some())
+        };
         // `Smith, John` must find John Smith.
         let query = search_key(&search.query).replace(',', " ");
         let words: Vec<&str> = query.split_whitespace().collect();
@@ -245,7 +263,9 @@ impl Roster {
             let entry = &**entry;
             if entry.byte_pairs & pairs == pairs
                 && search.accepts(&entry.summary)
-                && (search.unused_since.is_none() || entry.last_login < search.unused_since)
+                && (search.unused_since.is_none()
+                    || entry.last_use.or(upgrade) < search.unused_since)
+                && (!search.only_warned || is_warned(entry))
                 && (search.role.as_ref()).is_none_or(|role| entry.roles.contains(role))
                 && (words.is_empty() || words.iter().all(|word| entry.text.contains(word)))
             {

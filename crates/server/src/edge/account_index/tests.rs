@@ -28,6 +28,7 @@ fn state(variant: u64) -> State {
             attempts: BTreeMap::new(),
             passwords_set: 0,
             last_login: Some(UnixMs(value % 17)),
+            usage: Default::default(),
             taken_at: None,
             leaving: None,
             last_counters: None,
@@ -72,18 +73,23 @@ fn search_selects_accounts_with_a_passkey_or_without() {
     let state = State::from_rows(accounts.into_iter().chain([header])).unwrap();
     let roster = Roster::build(&state, &firm(1));
     let found = |has_passkey: Option<bool>| {
-        let (ids, _) = roster.search(&Search {
-            query: String::new(),
-            class: None,
-            unused_since: None,
-            status: Default::default(),
-            stages: Vec::new(),
-            role: None,
-            has_passkey,
-            order: Default::default(),
-            descending: false,
-            page: 0..10,
-        });
+        let (ids, _) = roster.search(
+            &state,
+            UnixMs(0),
+            &Search {
+                query: String::new(),
+                class: None,
+                unused_since: None,
+                only_warned: false,
+                status: Default::default(),
+                stages: Vec::new(),
+                role: None,
+                has_passkey,
+                order: Default::default(),
+                descending: false,
+                page: 0..10,
+            },
+        );
         ids.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
     assert_eq!(found(Some(true)), ["U1"]);
@@ -99,6 +105,7 @@ fn search_ignores_a_comma() {
             query: query.to_owned(),
             class: None,
             unused_since: None,
+            only_warned: false,
             status: Default::default(),
             stages: Vec::new(),
             role: None,
@@ -107,7 +114,7 @@ fn search_ignores_a_comma() {
             descending: false,
             page: 0..10,
         };
-        roster.search(&search).1
+        roster.search(&state(0), UnixMs(0), &search).1
     };
     assert_ne!(total("12, Name"), 0);
     assert_eq!(total("12, Name"), total("Name 12"));

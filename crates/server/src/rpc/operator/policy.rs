@@ -4,6 +4,7 @@ use credential::webauthn;
 use domain::access::policy::Policy;
 use domain::access::update::ClientRules;
 use domain::auth::authenticator::allow_list::AllowList;
+use domain::directory::account::unused::UnusedRule;
 use domain::{ClusterId, Rejection, State};
 use proto::ErrorReason;
 use proto::operator::v1 as operator;
@@ -188,6 +189,14 @@ async fn set(
         let count = report.unlisted_passkeys.len();
         edge.reads()
             .record(&call, &state, "unlisted passkeys", count)?;
+    }
+    if let Some(days) = policy.suspend_unused_days.filter(|_| body.dry_run) {
+        let (_, state) = edge.router().read_latest(&call).await?;
+        let now = edge.now(&state);
+        let scan = move || UnusedRule::new(&state, days, now).map(|rule| rule.count_to_warn());
+        let count = tokio::task::spawn_blocking(scan).await;
+        let count = count.map_err(Refusal::internal)?.unwrap_or_default();
+        report.unused_warning_count = u32::try_from(count).unwrap_or(u32::MAX);
     }
     // Leave the etag check to the state machine, which first recognises a retry. Checked here, the
     // retry of a committed request would fail on its outdated etag.

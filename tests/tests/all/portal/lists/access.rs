@@ -85,7 +85,8 @@ async fn administrator_reviews_the_firms_access_on_any_date() {
     for (days, is_unused) in [(1, true), (2, false), (u32::MAX, false)] {
         let page = admin.get(&format!("/dms/users?unused={days}")).await;
         assert_eq!(user_ids(&page).contains(&CHAN.id), is_unused, "{days}");
-        assert!(user_ids(&page).contains(&LEE.id));
+        // Lee has never logged in, but counts from the import.
+        assert_eq!(user_ids(&page).contains(&LEE.id), is_unused, "{days}");
     }
     admin
         .get("/dms/users?unused=-1")

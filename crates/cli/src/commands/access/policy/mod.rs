@@ -8,8 +8,9 @@ use std::io::{self, IsTerminal as _};
 use domain::Digest;
 use domain::access::approval::Act;
 use domain::auth::authenticator::allow_list::AllowList;
+use domain::directory::account::unused::WARNING_DAYS;
 use input::file::InputFile;
-use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
+use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest, SetPolicyResponse};
 
 use crate::args::{Change, Connection, read_input};
 use crate::commands::access::policy::args::{Policy, Set};
@@ -77,8 +78,10 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         for problem in server::health::policy::unusable_settings(&new) {
             output.note(&format!("warning: {problem}"));
         }
-        // Show the effect on enrolled passkeys before the operator signs.
-        if old != new && !flags.change.dry_run && AllowList::from_policy(&new).is_some() {
+        // Show the effect on accounts before the operator signs.
+        let affects_accounts =
+            AllowList::from_policy(&new).is_some() || new.suspend_unused_days.is_some();
+        if old != new && !flags.change.dry_run && affects_accounts {
             let preview = Change {
                 dry_run: true,
                 request_id: None,
@@ -91,8 +94,8 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
             };
             // The signed request reports any refusal, and may be a retry that succeeds.
             match node.submit(message, &preview).await {
-                Ok(report) => passkeys::warn_of_unlisted(&report, output),
-                Err(_) => output.note("warning: existing passkeys were not checked"),
+                Ok(report) => warn_of_effects(&report, output),
+                Err(_) => output.note("warning: the effect on existing accounts was not checked"),
             }
         }
     }
@@ -117,7 +120,7 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let answer = node.submit(message, &flags.change).await?;
     let changed = differences(&before, &passkeys::comparable(&answer.policy_toml));
     if flags.change.dry_run {
-        passkeys::warn_of_unlisted(&answer, output);
+        warn_of_effects(&answer, output);
         output.note("dry run: nothing was changed");
     }
     let document = serde_json::json!({
@@ -126,6 +129,7 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         "done": answer.approval_count >= answer.needed_count,
         "approval_id": act.as_ref().map(Act::id),
         "unlisted_passkeys": flags.change.dry_run.then(|| passkeys::unlisted_document(&answer)),
+        "unused_accounts_to_warn": flags.change.dry_run.then_some(answer.unused_warning_count),
     });
     if let Some(act) = &act {
         let count = (answer.approval_count, answer.needed_count);
@@ -150,6 +154,19 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         let unlisted = answer.unlisted_passkeys.iter().map(passkeys::unlisted_line);
         Vec::from_iter([changes].into_iter().chain(unlisted)).join("\n")
     })
+}
+
+/// Reports what a dry run found among the accounts.
+fn warn_of_effects(report: &SetPolicyResponse, output: Output) {
+    passkeys::warn_of_unlisted(report, output);
+    let policy = toml::from_str::<domain::access::policy::Policy>(&report.policy_toml);
+    if policy.is_ok_and(|policy| policy.suspend_unused_days.is_some()) {
+        output.note(&format!(
+            "unused accounts that this policy warns now: {}. Each has {WARNING_DAYS} days to log in \
+             before it is suspended",
+            report.unused_warning_count
+        ));
+    }
 }
 
 #[cfg(test)]

@@ -11,15 +11,13 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use proto::ErrorReason;
 use proto::health::views::staleness;
-use proto::operator::v1::{
-    GetStatusRequest, GetStatusResponse, HealthFinding, NodeStatus, Verdict,
-};
+use proto::operator::v1::{GetStatusResponse, HealthFinding, NodeStatus, Verdict};
 use serde::Serialize;
 use tonic::Status;
 
 use self::args::Doctor;
 use super::format::counted;
-use super::status::source::joined;
+use super::status::source::{joined, report_request};
 use crate::args::Connection;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, read_response};
@@ -240,7 +238,7 @@ async fn probe_nodes<'p>(
                 .iter()
                 .find(|node| node.id == operator.node())?;
             Some(async move {
-                let request = operator.request(GetStatusRequest::default(), None);
+                let request = operator.request(report_request(), None);
                 let began = Instant::now();
                 let mut client = operator.cluster();
                 let answer = tokio::time::timeout(ANSWER_MAX, client.get_status(request)).await;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use proto::health::views::{joined_request, staleness};
-use proto::operator::v1::{GetStatusResponse, Verdict};
+use proto::operator::v1::{GetStatusRequest, GetStatusResponse, Verdict};
 use tokio::time::timeout;
 
 use crate::exit::Failure;
@@ -13,15 +13,28 @@ use crate::operator::{Operator, read_response};
 /// How long the comparison waits for a silent node.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The request for a status that a person will read.
+pub(crate) fn report_request() -> GetStatusRequest {
+    GetStatusRequest {
+        name_accounts: true,
+        ..GetStatusRequest::default()
+    }
+}
+
+async fn report(node: &Operator) -> Result<GetStatusResponse, Failure> {
+    let request = node.request(report_request(), None);
+    read_response(node.cluster().get_status(request).await)
+}
+
 /// Returns the most current status of these nodes. Unless the first that responds finds all well,
 /// the others are called too.
 pub(super) async fn current_status(nodes: Vec<Operator>) -> Result<GetStatusResponse, Failure> {
     let mut first = Operator::first(nodes.clone()).await?;
-    let mut response = first.status().await;
+    let mut response = report(&first).await;
     if response.is_err() {
         // That node may just have stopped.
         first = Operator::first(nodes.clone()).await?;
-        response = first.status().await;
+        response = report(&first).await;
     }
     let status = response?;
     if status.verdict() == Verdict::Ok {
@@ -29,7 +42,7 @@ pub(super) async fn current_status(nodes: Vec<Operator>) -> Result<GetStatusResp
     }
     let others = nodes.iter().filter(|node| node.node() != first.node());
     let calls = others.map(|node| async move {
-        let response = timeout(COMPARISON_TIMEOUT, node.status()).await;
+        let response = timeout(COMPARISON_TIMEOUT, report(node)).await;
         Some((node, response.ok()?.ok()?))
     });
     let responses = Vec::from_iter(join_all(calls).await.into_iter().flatten());

@@ -169,6 +169,9 @@ pub struct List {
     /// Only accounts with a passkey, or only those without.
     #[arg(long, value_enum)]
     pub passkey: Option<YesNo>,
+    /// Only people and machines that were not created, resumed or used in this many days.
+    #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..))]
+    pub unused_days: Option<u32>,
     #[command(flatten)]
     pub connection: Connection,
 }

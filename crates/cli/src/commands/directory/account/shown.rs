@@ -35,6 +35,9 @@ pub(super) struct Row {
     has_card: bool,
     reset: Option<&'static str>,
     last_login: String,
+    created: Option<String>,
+    unused_since: Option<String>,
+    log_in_by: Option<String>,
     roles: Vec<String>,
     leaving_date: Option<String>,
     login_name: Option<String>,
@@ -89,6 +92,9 @@ pub(super) fn row(account: &Account) -> Row {
             Reset::Unspecified => None,
         },
         last_login: wire::local(account.last_login_time.as_ref()),
+        created: account.create_time.map(|at| wire::local(Some(&at))),
+        unused_since: account.unused_since_time.map(|at| wire::local(Some(&at))),
+        log_in_by: Some(account.log_in_by_date.clone()).filter(|day| !day.is_empty()),
         roles: account.roles.clone(),
         leaving_date: Some(account.leaving_date.clone()).filter(|day| !day.is_empty()),
         login_name: Some(account.login_name.clone()).filter(|name| !name.is_empty()),
@@ -259,6 +265,11 @@ pub(super) async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
         if let Some(day) = &row.leaving_date {
             text.push_str(&format!("\nleaving date: {day}"));
         }
+        if let (Some(since), Some(day)) = (&row.unused_since, &row.log_in_by) {
+            text.push_str(&format!(
+                "\nunused since {since}; warned to log in by {day}"
+            ));
+        }
         for hold in &row.holds {
             text.push_str(&format!("\non hold: {hold}"));
         }
@@ -293,6 +304,7 @@ pub(super) async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         has_passkey: flags
             .passkey
             .map(|wanted| wanted == person_args::YesNo::Yes),
+        unused_days: flags.unused_days.unwrap_or_default(),
         ..AccountFilter::default()
     };
     let parent = parent(flags.participant.as_deref());

@@ -5,6 +5,7 @@ use domain::auth::authenticator::passkey;
 use domain::auth::factor::Method;
 use domain::auth::migration::Switch;
 use domain::directory::account::Class;
+use domain::directory::account::unused;
 use domain::directory::account::{Account, Command};
 use domain::primitives::id::{AccountId, ParticipantId};
 use domain::{Answer, Rejection, State, UnixMs};
@@ -140,10 +141,12 @@ async fn list(
         | AccountStatus::Held
         | AccountStatus::Locked => accounts(&state, &scope, participant.as_ref(), after.as_ref()),
     };
-    // A released caller that lists people must not meet a machine. A search by id or role is about
-    // access, so it must not hide one.
+    let unused_since = search::unused_since(filter.unused_days, now);
+    // A released caller that lists people must not meet a machine. A search by id, role or use is
+    // about access, so it must not hide one.
     let lists_machines = filter.account_class() == AccountClass::Machine
         || role.is_some()
+        || unused_since.is_some()
         || !filter.user_id.is_empty();
     let matching = found
         .filter(|account| lists_machines || account.class != Class::Machine)
@@ -154,6 +157,9 @@ async fn list(
         .filter(|account| {
             let wanted = filter.has_passkey;
             wanted.is_none_or(|wanted| wanted == convert::has_passkey(account))
+        })
+        .filter(|account| {
+            unused_since.is_none() || unused::last_use(&state, account) < unused_since
         })
         .map(|account| convert::account(&state, account))
         .filter(|account| matcher.matches(account));
@@ -187,6 +193,8 @@ fn matcher(filter: &admin::AccountFilter) -> Result<AccountMatcher<'_>, Refusal>
     description.extend((stage != Stage::Unspecified).then(|| stage.as_str_name().to_owned()));
     description.extend((!filter.role.is_empty()).then(|| filter.role.trim().to_owned()));
     description.extend(filter.has_passkey.map(|has| format!("passkey={has}")));
+    description
+        .extend((filter.unused_days > 0).then(|| format!("unused_days={}", filter.unused_days)));
     Ok(AccountMatcher {
         filter,
         description: description.join(" "),

@@ -45,8 +45,11 @@ pub(super) async fn search(
     );
     about.extend(body.administrators.then_some(" administrators"));
     about.extend(body.machines.then_some(" machines"));
-    let index = edge.account_index();
-    let found = index.read(&state, &firm, move |roster| roster.search(&search));
+    about.extend(body.warned.then_some(" warned"));
+    let (index, searched) = (edge.account_index(), state.clone());
+    let found = index.read(&state, &firm, move |roster| {
+        roster.search(&searched, now, &search)
+    });
     let (ids, total) = found.await?;
     edge.reads().record(&call, &state, &about, ids.len())?;
     let accounts = ids.iter().filter_map(|id| state.account(id));
@@ -70,8 +73,14 @@ fn for_colleague(account: Account) -> Account {
         email: account.email,
         status: account.status,
         last_login_time: account.last_login_time,
+        log_in_by_date: account.log_in_by_date,
         ..Account::default()
     }
+}
+
+/// Reads the filter `unused_days`, which is unset if it is zero.
+pub(super) fn unused_since(days: u32, now: UnixMs) -> Option<UnixMs> {
+    (days > 0).then(|| now.minus(u64::from(days) * DAY_MS))
 }
 
 fn read_search(
@@ -105,8 +114,8 @@ fn read_search(
             (false, true) => Some(Class::Machine),
             (false, false) => matches!(scope, AdminScope::UsersOf(_)).then_some(Class::User),
         },
-        unused_since: (body.unused_days > 0)
-            .then(|| now.minus(u64::from(body.unused_days) * DAY_MS)),
+        unused_since: unused_since(body.unused_days, now),
+        only_warned: body.warned,
         status: AccountStatus::try_from(body.status).map_err(|_| unknown("status"))?,
         stages,
         role: convert::read_optional_role(&body.role)?,

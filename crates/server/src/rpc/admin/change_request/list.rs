@@ -153,6 +153,7 @@ fn order(request: &ChangeRequest) -> impl Ord + '_ {
     let maker = match &request.maker {
         By::Account(id) => id.as_str(),
         By::Operator(id) => id.as_str(),
+        By::Policy => "",
     };
     (request.made_at, maker, &request.account, request.id)
 }

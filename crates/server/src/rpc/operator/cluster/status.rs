@@ -1,5 +1,6 @@
 //! Builds the status response: the verdict, its reasons and the details.
 
+use domain::directory::account::unused::UnusedRule;
 use domain::primitives::id::NodeId;
 use domain::schedule::session::{Plan, shadow};
 use domain::topology::cluster::Centre;
@@ -18,6 +19,7 @@ use crate::edge::monitor::service::Service;
 use crate::edge::monitor::tally;
 use crate::edge::monitor::views::{self, NodeView, current_branch_plan};
 use crate::edge::request::RpcCall;
+use crate::identity::Caller;
 use crate::rpc::{approval, audit};
 
 pub(super) async fn status(
@@ -28,7 +30,13 @@ pub(super) async fn status(
     let node = edge.node();
     let rollover = rollover(edge, &node.main().state()).await;
     let (state, mut views) = (node.main().state(), views::nodes(edge));
-    let survey = Survey::new(edge, &state, &mut views, &call.body.responding_nodes);
+    let mut survey = Survey::new(edge, &state, &mut views, &call.body.responding_nodes);
+    // The status must not fail with the record of reads, so it then omits the names.
+    let rule = UnusedRule::in_force(&state, survey.now).filter(|_| call.body.name_accounts);
+    let spared = rule.map_or(0, |rule| rule.spared().count());
+    survey.names_accounts = spared > 0
+        && matches!(call.caller, Caller::Operator(_))
+        && (edge.reads().record(&call, &state, "spared", spared)).is_ok();
     let known = survey.views;
     let judgement = assessment::judge(&survey, rollover.as_ref());
     let (now, centres, service) = (survey.now, &survey.centres, &survey.service);

@@ -38,6 +38,7 @@ mod sessions;
 mod settings;
 mod survey;
 mod timetable;
+mod unused;
 mod upkeep;
 mod withdrawals;
 
@@ -89,6 +90,7 @@ pub(super) fn judge(survey: &Survey<'_>, rollover: Option<&RolloverStatus>) -> J
         mail::check(survey, &mut findings);
         timetable::check(survey, &mut findings);
         settings::check(survey, &mut findings);
+        unused::check(survey, &mut findings);
         backlog::check(survey, &mut findings);
         // This comes last, because an outage takes its step from the finding that causes it.
         outage::check(survey, &mut findings);

@@ -31,6 +31,8 @@ pub(in crate::rpc) struct Survey<'a> {
     /// Whether the primary's leader reaches this node, although this node cannot call it.
     pub(super) hears_primary: bool,
     pub(super) signs: SignsOfLife,
+    /// Whether findings may name accounts, because an operator reads them and that is recorded.
+    pub(in crate::rpc) names_accounts: bool,
 }
 
 impl<'a> Survey<'a> {
@@ -62,6 +64,7 @@ impl<'a> Survey<'a> {
             differing: digest_mismatches(edge, views),
             hears_primary: service::hears_unreachable_leader(edge, views),
             signs,
+            names_accounts: false,
         }
     }
 
