@@ -97,6 +97,7 @@ class Application:
                 await client.code_flow(connection, login, answers)
 
         asyncio.run(flow())
+        person.note_use(self.front.clock.now())
         return login
 
     def introspect(self, login: Login, client: str = CLIENT_ID, secret: str = "") -> Any:

@@ -2,7 +2,7 @@
 
 from datetime import date
 
-from . import auditor, feed, life, operators, oracle, traffic
+from . import auditor, feed, life, operators, oracle, traffic, unused
 from .journal import Check
 from .nights import begin_day, next_open_day
 from .schedule import WEEKLY
@@ -24,6 +24,9 @@ def play_event(world: World, event: life.Event) -> None:
         world.machines.repair()
         operators.attend(world)
         with journal.checking(Check.PROCEDURE):
+            if world.is_upgraded:
+                unused.predict(world)
+                unused.compare(world)
             if world.outage.is_due:
                 world.await_service()
                 oracle.check_changed(world)
@@ -33,12 +36,14 @@ def play_event(world: World, event: life.Event) -> None:
 def play_day(world: World, day: date, events: list[life.Event]) -> None:
     world.journal.event = "ordinary day"
     begin_day(world, day)
+    unused.await_pass(world)
     feed.supervise(world)
     if day.weekday() in DOCTOR_WEEKDAYS or operators.open_findings(world):
         operators.attend(world)
     if world.outage.is_due:
         with world.journal.checking(Check.PROCEDURE):
             oracle.check_changed(world)
+            unused.answer_warnings(world)
             life.daily_logins(world)
             traffic.rename_administrators(world)
         if world.dice.random() < LIFE_EVENT_CHANCE:
@@ -49,6 +54,7 @@ def play_day(world: World, day: date, events: list[life.Event]) -> None:
 
 def final_checks(world: World) -> None:
     next_open_day(world)
+    unused.await_pass(world)
     play_event(world, oracle.check_everybody)
     play_event(world, auditor.audit)
     feed.check(world)

@@ -195,6 +195,7 @@ def primary_lost_while_degraded(world: World) -> None:
     machines.cut_power(*CENTRES[primary])
     machines.repair(*CENTRES[other(primary)])
     world.record.drop_since(protected)
+    world.record.void_warnings()
     operators.attend(world, operators.EMERGENCY, machines.serving)
     world.await_service()
     oracle.check_login(world, life.resident(world))

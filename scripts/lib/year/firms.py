@@ -32,6 +32,8 @@ def firm_moves_in(world: World) -> None:
     names = world.write("firms.csv", f"participant,name\n{firm},Firm {firm}\n")
     world.cli.approve(f"account import {world.write('accounts.csv', rows)} --participants={names}")
     world.record.people |= {person.user_id: person for person in people}
+    for person in people:
+        person.note_use(world.clock.now())
     world.record.changed |= {person.user_id for person in people[:3]}
     # The import spends the current codes, which the old system may have accepted.
     world.clock.advance(world.clock.now() + 120)
@@ -57,6 +59,10 @@ def firm_is_deleted(world: World) -> None:
     recover = f"backup recover {world.backup.file} --participant={firm}"
     until("the accounts to be erased", lambda: world.cli.change(f"{recover} --dry-run"))
     world.journal.debug(world.cli.approve(recover).stdout)
+    recovered = world.clock.now()
+    for person in world.record.people.values():
+        if person.firm == firm:
+            person.note_use(recovered)
     oracle.check_application(world, life.resident(world))
     # A restore from the older backup would hold the deletion again.
     routines.backup(world, by_hand=True)

@@ -71,7 +71,7 @@ class FrontEnd:
             )
             login_id = call(self.stub.BeginLogin, begin).login_id
             verify = auth.VerifyFactorRequest(**self.header(person), login_id=login_id, code=code)
-            return call(self.stub.VerifyFactor, verify).access_token
+            token = call(self.stub.VerifyFactor, verify).access_token
         except CallError as error:
             if attempts == 1 or error.reason not in ("CODES_PAUSED", "ALREADY_DONE"):
                 raise
@@ -80,6 +80,8 @@ class FrontEnd:
                 self.outage.code_pauses[self.outage.journal.event] += pause
                 self.clock.advance(self.clock.now() + pause)
             return self.log_in(person, attempts - 1)
+        person.note_use(self.clock.now())
+        return token
 
     def is_active(self, token: str) -> bool:
         request = tokens.IntrospectTokenRequest(

@@ -11,7 +11,7 @@ from pathlib import Path
 from identity_bench.processes import run
 from identity_bench.web import ORIGIN
 
-from . import custody, life, oracle, routines
+from . import custody, life, oracle, routines, unused
 from .application import ROLE
 from .journal import Check
 from .machines import CENTRES, FRONT, MEMBERS, NODES, other
@@ -22,6 +22,14 @@ from .world import World
 
 FIRM_SIZE = 100
 RETENTION_DAYS = 90
+POLICY = {
+    "self_service_reset": "true",
+    "drill_rpo_ms": "0",
+    "password_min_length": "12",
+    "password_history": "4",
+    "password_first_wait_ms": "1800000",
+    "suspend_unused_days": str(unused.LIMIT_DAYS),
+}
 
 
 def imported_hash(password: str) -> str:
@@ -101,6 +109,13 @@ def newest_rules(world: World) -> int:
         return int(json.loads((folder / "nodes/1/founding.json").read_text())["rules_version"])
 
 
+def set_policy(world: World, settings: dict[str, str]) -> None:
+    policy = run(world.cli.binary, "policy", "show", env=world.machines.environment("operator"))
+    for key, value in settings.items():
+        policy = f"{key} = {value}\n" + re.sub(rf"(?m)^{key} = .*\n", "", policy)
+    world.cli.approve(f"policy set {world.write('policy.toml', policy)}")
+
+
 def upgrade(world: World) -> None:
     """Follows the upgrade runbook while people work, and then turns the new release's features on."""
     machines, cli = world.machines, world.cli
@@ -121,11 +136,8 @@ def upgrade(world: World) -> None:
     world.journal.require(world.front.is_active(token), Check.SERVICE, "the upgrade ended a login")
     rules = newest_rules(world)
     until("the new rules version", lambda: cli.status()["rules_version"] >= rules)
-    world.is_upgraded = True
-    policy = run(cli.binary, "policy", "show", env=machines.environment("operator"))
-    policy = re.sub(r"(?m)^self_service_reset = .*\n", "", policy)
-    policy = f"self_service_reset = true\ndrill_rpo_ms = 0\n{policy}"
-    cli.approve(f"policy set {world.write('policy.toml', policy)}")
+    world.is_upgraded, world.record.upgraded_at = True, world.clock.now()
+    set_policy(world, POLICY)
     cli.approve(f"audit retention --days={RETENTION_DAYS} --backups=4")
     if world.timetable.drills:
         routines.set_timetable(world)

@@ -15,6 +15,7 @@ class Check(StrEnum):
     BRANCH_CHANGE = "branch-change"
     REMOVED_ACCESS = "removed-access"
     LOCKED_OUT = "locked-out"
+    UNUSED = "unused"
     STATEMENT = "statement"
     AUDIT = "audit"
     GROWTH = "growth"

@@ -40,6 +40,9 @@ def users(world: World, status: str = "active") -> list[Person]:
 
 def pick(world: World, fits: Callable[[Person], bool] = lambda _: True) -> Person:
     staff = [one for one in users(world) if one.firm in BUSY_FIRMS and not one.leaving_date and fits(one)]
+    if not staff:
+        come_back(world)
+        return pick(world, fits)
     enrolled = [one for one in staff if one.seed]
     return enrol(world, world.dice.choice(enrolled if len(enrolled) >= CANDIDATES_MIN else staff))
 
@@ -52,7 +55,11 @@ def daily_logins(world: World) -> None:
 
 
 def set_up_app(world: World) -> None:
-    enrol(world, world.dice.choice([one for one in users(world) if one.firm != QUIET_FIRM and not one.seed]))
+    """Once the idle accounts are suspended, they must be resumed first."""
+    if waiting := [one for one in users(world) if one.firm != QUIET_FIRM and not one.seed]:
+        enrol(world, world.dice.choice(waiting))
+    else:
+        come_back(world)
 
 
 def join(world: World) -> None:
@@ -62,6 +69,8 @@ def join(world: World) -> None:
         ChangeAct(create=NewAccount(title=person.title, email=person.email, roles=[ROLE]))
     )
     world.record.people[person.user_id] = person
+    if world.is_upgraded:
+        person.note_use(world.clock.now())
     enrol(world, person)
 
 
@@ -140,6 +149,8 @@ def come_back(world: World) -> None:
     for person in [one for one in away if not one.has_left][:2]:
         Console(world, person).change(ChangeAct(resume=Plain()))
         person.status = "active"
+        if world.is_upgraded:
+            person.note_use(world.clock.now())
         world.record.changed.add(person.user_id)
         enrol(world, person)
 

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 from tidemark.admin.v1.change_request_service_pb2 import ChangeAct, Plain
 
-from . import auditor, drills, installation, life, nights, operators, oracle, routines
+from . import auditor, drills, installation, life, nights, operators, oracle, routines, unused
 from .console import Console
 from .journal import Check
 from .machines import MEMBERS
@@ -59,6 +59,14 @@ def missing_archive(world: World) -> None:
         auditor.check_trail(world)
 
 
+def early_warnings(world: World) -> None:
+    with detected(world, "accounts are warned early", Check.UNUSED, "must log in by"):
+        installation.set_policy(world, {"suspend_unused_days": "30"})
+        until("a warning", lambda: unused.differences(world))
+        unused.compare(world, seconds=0)
+    installation.set_policy(world, installation.POLICY)
+
+
 def resumed_account(world: World) -> None:
     life.remove(world, person := life.pick(world), Removal.SUSPENSION)
     with detected(world, "a suspension is lifted", Check.REMOVED_ACCESS, f"{person.user_id} logged in"):
@@ -103,6 +111,7 @@ def revoked_app(world: World) -> None:
 
 def detect_all(world: World) -> None:
     missing_archive(world)
+    early_warnings(world)
     resumed_account(world)
     rolled_back_disks(world, next_fault="UnlistedPasswordChange")
     unlisted_and_leaked_change(world)

@@ -31,6 +31,10 @@ class Person:
     leaving_date: date | None = None
     # A leaver is never resumed.
     has_left: bool = False
+    # The latest of the creation, a resume and a login; 0 counts from the upgrade.
+    last_use: float = field(default=0, compare=False)
+    # The last day of a standing warning that the account is unused.
+    log_in_by: date | None = field(default=None, compare=False)
 
     @property
     def name(self) -> str:
@@ -39,6 +43,9 @@ class Person:
     @property
     def email(self) -> str:
         return f"{self.user_id.lower()}@harbour.example"
+
+    def note_use(self, now: float) -> None:
+        self.last_use, self.log_in_by = now, None
 
     def lose(self, removal: Removal) -> None:
         if removal in (Removal.SUSPENSION, Removal.THEFT):
@@ -73,6 +80,7 @@ class Record:
     dead: list[DeadCredentials] = field(default_factory=list)
     # Accounts that have changed since their credentials were last tried.
     changed: set[str] = field(default_factory=set)
+    upgraded_at: float = 0
 
     def retire_credentials(self, person: Person, check: Check) -> None:
         self.changed.add(person.user_id)
@@ -91,6 +99,10 @@ class Record:
             if person.leaving_date and person.leaving_date < today and not person.has_left:
                 person.has_left = True
                 self.remove(person, Removal.SUSPENSION)
+
+    def void_warnings(self) -> None:
+        for person in self.people.values():
+            person.log_in_by = None
 
     def snapshot(self) -> Snapshot:
         people = {user_id: copy.copy(person) for user_id, person in self.people.items()}

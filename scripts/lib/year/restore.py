@@ -49,6 +49,7 @@ def restore(world: World) -> None:
         world.channels.connect()
         installation.await_nodes(world)
     world.record.drop_since(backup.record)
+    world.record.void_warnings()
     world.last_audit, world.primary = None, "east"
     world.await_service()
     oracle.check_login(world, life.resident(world))
