@@ -1,4 +1,4 @@
-//! The rules for new passwords (S15, S18). There are no composition, history or expiry rules (S17).
+//! The rules for new passwords (S15, S18). There are no composition or expiry rules (S17).
 
 use std::sync::LazyLock;
 
@@ -31,6 +31,18 @@ pub enum Strength {
     WithSecondFactor,
     /// The password is the only factor.
     Alone,
+}
+
+impl Strength {
+    /// The minimum length in code points. A `configured` one can only raise it.
+    #[must_use]
+    pub fn length_min(self, configured: Option<u32>) -> usize {
+        let floor = match self {
+            Self::WithSecondFactor => LENGTH_MIN,
+            Self::Alone => LENGTH_MIN_ALONE,
+        };
+        configured.map_or(floor, |length| floor.max(length as usize))
+    }
 }
 
 /// Personal details that are easy to guess, so a password must not contain them (S18).
@@ -70,15 +82,11 @@ pub enum Refusal {
     Email,
 }
 
-/// Checks a new password against the rules.
+/// Checks a new password against the rules. `min` comes from [`Strength::length_min`].
 ///
 /// # Errors
 /// The [`Refusal`] to show to the person.
-pub fn check(password: &Password, strength: Strength, person: &Person<'_>) -> Result<(), Refusal> {
-    let min = match strength {
-        Strength::WithSecondFactor => LENGTH_MIN,
-        Strength::Alone => LENGTH_MIN_ALONE,
-    };
+pub fn check(password: &Password, min: usize, person: &Person<'_>) -> Result<(), Refusal> {
     if password.length() < min {
         return Err(Refusal::TooShort { min });
     }
@@ -187,14 +195,18 @@ mod tests {
 
     fn checked(wire: &str) -> Result<(), Refusal> {
         let password = Password::parse(wire).unwrap();
-        check(&password, Strength::WithSecondFactor, &PERSON)
+        check(
+            &password,
+            Strength::WithSecondFactor.length_min(None),
+            &PERSON,
+        )
     }
 
     #[test]
     fn s15_minimum_length_is_8_with_a_second_factor_and_15_without() {
         let alone = |wire: &str| {
             let password = Password::parse(wire).unwrap();
-            check(&password, Strength::Alone, &PERSON)
+            check(&password, Strength::Alone.length_min(Some(12)), &PERSON)
         };
         assert_eq!(checked("gxv8rtk"), Err(Refusal::TooShort { min: 8 }));
         assert_eq!(checked("gxv8rtkq"), Ok(()));
@@ -271,7 +283,11 @@ mod tests {
             ..PERSON
         };
         let password = Password::parse("hello-c00019").unwrap();
-        let refused = check(&password, Strength::WithSecondFactor, &long);
+        let refused = check(
+            &password,
+            Strength::WithSecondFactor.length_min(None),
+            &long,
+        );
         assert_eq!(refused, Err(Refusal::ParticipantId));
         assert!(
             Refusal::ParticipantId

@@ -8,14 +8,15 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::policy::Policy;
 use crate::directory::account::login_name::Identifier;
 use crate::primitives::time::UnixMs;
 
 /// The number of failures at which throttling starts.
 pub const FREE_FAILURES: u32 = 10;
-/// The first wait that throttling imposes. Each further failure doubles it.
+/// The first wait that throttling imposes, unless the policy sets one. Each further failure doubles it.
 pub const WAIT_MS_FIRST: u64 = 60_000;
-/// The longest wait that throttling imposes.
+/// The wait stops doubling here. A longer first wait stays as it is.
 pub const WAIT_MS_MAX: u64 = 15 * 60_000;
 /// Throttling starts from zero after this long without a failure. The count of consecutive
 /// failures, which can lock the password, is not reset.
@@ -27,6 +28,12 @@ pub const KNOWN_FOR_MS: u64 = 30 * 24 * 3_600_000;
 /// Maximum number of addresses with their own failure counter, per password. The one with the
 /// oldest successful login is evicted first.
 pub const KNOWN_MAX: usize = 8;
+
+/// Returns the wait that follows `FREE_FAILURES` failures.
+#[must_use]
+pub fn first_wait_ms(policy: &Policy) -> u64 {
+    policy.password_first_wait_ms.unwrap_or(WAIT_MS_FIRST)
+}
 
 /// The failure counter of one IP address with a recent successful login, or of all other addresses
 /// together.
@@ -41,17 +48,16 @@ pub struct FailureCounter {
 }
 
 impl FailureCounter {
-    fn fail(&mut self, now: UnixMs) {
+    fn fail(&mut self, policy: &Policy, now: UnixMs) {
         if now.since(self.failed_at) >= FORGOTTEN_AFTER_MS {
             self.failures = 0;
         }
         self.failed_at = now;
         self.failures = self.failures.saturating_add(1);
         if let Some(doublings) = self.failures.checked_sub(FREE_FAILURES) {
-            let wait = WAIT_MS_FIRST
-                .checked_shl(doublings.min(8))
-                .unwrap_or(WAIT_MS_MAX);
-            self.wait_until = now.plus(wait.min(WAIT_MS_MAX));
+            let first = first_wait_ms(policy);
+            let wait = first.saturating_mul(1 << doublings.min(8));
+            self.wait_until = now.plus(wait.min(WAIT_MS_MAX.max(first)));
         }
     }
 }
@@ -196,12 +202,12 @@ impl Attempts {
     }
 
     /// Counts a failure.
-    pub fn fail(&mut self, address: Option<IpAddr>, now: UnixMs) {
+    pub fn fail(&mut self, policy: &Policy, address: Option<IpAddr>, now: UnixMs) {
         self.consecutive = self.consecutive.saturating_add(1);
         let is_known = self.known(address, now).is_some();
         match address.and_then(|address| self.known.get_mut(&address)) {
-            Some(known) if is_known => known.count.fail(now),
-            Some(_) | None => self.strangers.fail(now),
+            Some(known) if is_known => known.count.fail(policy, now),
+            Some(_) | None => self.strangers.fail(policy, now),
         }
     }
 
@@ -252,7 +258,7 @@ mod tests {
         let now = UnixMs(0);
         let mut waits = Vec::new();
         for _ in 0..16 {
-            attempts.fail(usual_address(), now);
+            attempts.fail(&Policy::default(), usual_address(), now);
             waits.push(
                 attempts
                     .wait_until(usual_address(), now)
@@ -268,14 +274,14 @@ mod tests {
         let mut attempts = Attempts::default();
         attempts.succeed(usual_address(), UnixMs(0));
         for _ in 0..30 {
-            attempts.fail(unknown_address(), UnixMs(1));
+            attempts.fail(&Policy::default(), unknown_address(), UnixMs(1));
         }
         assert!(attempts.wait_until(unknown_address(), UnixMs(1)).is_some());
         assert_eq!(attempts.wait_until(usual_address(), UnixMs(1)), None);
         // After 30 days, the address is unknown again.
         let later = UnixMs(KNOWN_FOR_MS);
         for _ in 0..30 {
-            attempts.fail(unknown_address(), later);
+            attempts.fail(&Policy::default(), unknown_address(), later);
         }
         assert!(attempts.wait_until(usual_address(), later).is_some());
     }
@@ -284,10 +290,10 @@ mod tests {
     fn password_locks_after_100_consecutive_failures_s12() {
         let mut attempts = Attempts::default();
         for _ in 0..CONSECUTIVE_FAILURES_MAX - 1 {
-            attempts.fail(unknown_address(), UnixMs(0));
+            attempts.fail(&Policy::default(), unknown_address(), UnixMs(0));
         }
         assert!(!attempts.locked());
-        attempts.fail(usual_address(), UnixMs(0));
+        attempts.fail(&Policy::default(), usual_address(), UnixMs(0));
         assert!(attempts.locked());
     }
 }

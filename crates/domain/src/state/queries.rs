@@ -7,7 +7,7 @@ use crate::access::keys::{Key, Purpose, SecretLocation, Stage, encrypted_values}
 use crate::apply::rules::Rules;
 use crate::auth::authenticator::passkey;
 use crate::auth::factor::Channel;
-use crate::auth::used_steps;
+use crate::auth::{refused_passwords, used_steps};
 use crate::directory::account::review::Review;
 use crate::directory::account::{Account, By, Class, Status, transfer};
 use crate::directory::change_request;
@@ -345,7 +345,8 @@ impl State {
 
     /// Stores a new or changed account, updates its indexes, and queues
     /// notices for its owner (S28).
-    pub(crate) fn put_account(&mut self, account: Account) {
+    pub(crate) fn put_account(&mut self, mut account: Account) {
+        refused_passwords::update_history(self, &mut account);
         let id = account.id.clone();
         let former = self.accounts.set(account);
         if let Some(written) = &mut self.written_accounts {

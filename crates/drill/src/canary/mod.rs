@@ -465,8 +465,10 @@ impl Canary {
     }
 }
 
+/// Two tokens are longer than any minimum length that a policy can set.
 fn new_password() -> String {
-    Token::random(&SystemEntropy::new()).text().to_string()
+    let half = || Token::random(&SystemEntropy::new()).text().to_string();
+    half() + &half()
 }
 
 /// Describes where a call was served, such as "on the branch at west".

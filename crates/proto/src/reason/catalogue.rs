@@ -294,7 +294,7 @@ catalogue! {
     /// The policy does not allow passkeys at the page's origin. The metadata key `origin` names it.
     PasskeyOriginRefused = "PASSKEY_ORIGIN_REFUSED", FailedPrecondition;
     /// The new password is too common, or contains the user id, participant id or e-mail address.
-    /// Or it is a former password of the account that was reported as lost or stolen.
+    /// Or it is one of the account's recent passwords, or was reported as lost or stolen.
     PasswordBlocked = "PASSWORD_BLOCKED", InvalidArgument;
     /// The new password has appeared in a data breach.
     PasswordBreached = "PASSWORD_BREACHED", InvalidArgument;

@@ -228,13 +228,19 @@ pub async fn new_password(
     edge: &Edge,
     lane: &Lane,
     text: &str,
-    account: Option<&Account>,
+    (state, account): (&State, &Account),
     method: Method,
 ) -> Result<Ciphertext, Refusal> {
-    let password = check_new_password(edge, text, account).await?;
+    let password = check_new_password(edge, text, (state, account)).await?;
     let verifier = edge.parts().pool.hash(lane, password).await?;
-    let associated = AssociatedData::verifier(&binding_id(account), method);
+    let associated = AssociatedData::verifier(&account.id, method);
     Ok(encrypt(edge, verifier.as_bytes(), &associated)?)
+}
+
+/// The minimum length of a new password, in code points (S15).
+#[must_use]
+pub fn password_length_min(state: &State) -> usize {
+    Strength::WithSecondFactor.length_min(state.policy().password_min_length)
 }
 
 /// Parses and validates a new password for the account.
@@ -244,34 +250,30 @@ pub async fn new_password(
 pub async fn check_new_password(
     edge: &Edge,
     text: &str,
-    account: Option<&Account>,
+    (state, account): (&State, &Account),
 ) -> Result<Password, Refusal> {
+    let min = password_length_min(state);
     let password = Password::parse(text).map_err(|error| match error {
         Malformed::TooLong { .. } => Refusal::PasswordTooLong,
         Malformed::Empty | Malformed::TooShort { .. } | Malformed::Alphabet => {
-            Refusal::Password(rules::Refusal::TooShort {
-                min: rules::LENGTH_MIN,
-            })
+            Refusal::Password(rules::Refusal::TooShort { min })
         }
     })?;
     let person = Person {
-        user_id: account.map_or("", |account| account.id.as_str()),
-        participant_id: account.map_or("", |account| account.participant.as_str()),
-        email: account
-            .and_then(|account| account.email.as_ref())
-            .map(|email| email.address.as_str()),
+        user_id: account.id.as_str(),
+        participant_id: account.participant.as_str(),
+        email: account.email.as_ref().map(|email| email.address.as_str()),
     };
-    check_new(edge, &password, &person).await?;
+    rules::check(&password, min, &person).map_err(Refusal::Password)?;
+    check_breached(edge, &password).await?;
     Ok(password)
 }
 
-/// Checks a new password against the password rules and the list of breached passwords.
+/// Checks a new password against the list of breached passwords.
 ///
 /// # Errors
-/// `PASSWORD_TOO_SHORT`, `PASSWORD_BLOCKED` or `PASSWORD_BREACHED`, with the reason (S18). If the
-/// list cannot be read, every password is refused.
-async fn check_new(edge: &Edge, password: &Password, person: &Person<'_>) -> Result<(), Refusal> {
-    rules::check(password, Strength::WithSecondFactor, person).map_err(Refusal::Password)?;
+/// `PASSWORD_BREACHED` (S18). If the list cannot be read, every password is refused.
+async fn check_breached(edge: &Edge, password: &Password) -> Result<(), Refusal> {
     let Some(list) = edge.parts().breached.clone() else {
         return Ok(());
     };

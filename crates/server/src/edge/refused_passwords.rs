@@ -1,9 +1,9 @@
 //! Compares a new password with the account's former ones that cannot be chosen again.
 
 use credential::keys::associated::AssociatedData;
-use credential::password::{Verdict, Verifier};
+use credential::password::Verifier;
 use domain::State;
-use domain::auth::factor::Method;
+use domain::auth::factor::{Ciphertext, Method};
 use domain::auth::refused_passwords;
 use domain::directory::account::Account;
 
@@ -13,10 +13,10 @@ use crate::edge::{Edge, factor};
 
 fn decrypt(
     edge: &Edge,
-    (state, account): (&State, &Account),
-    reported: Option<Method>,
+    account: &Account,
+    hashes: Vec<(Method, &Ciphertext)>,
 ) -> Result<Vec<Verifier>, Refusal> {
-    refused_passwords::hashes(state, account, reported)
+    hashes
         .into_iter()
         .map(|(method, encrypted)| {
             let associated = AssociatedData::verifier(&account.id, method);
@@ -26,8 +26,8 @@ fn decrypt(
         .collect()
 }
 
-/// Whether the new password is one of them. `reported` is the method whose current password the same
-/// request reports as known.
+/// Whether the new password for `method` is one of them. `reported` is the method whose current
+/// password the same request reports as known.
 ///
 /// Put the result into the command, and never into the response: only `apply` knows whether the
 /// person's other proofs are right.
@@ -39,17 +39,20 @@ pub async fn is_refused(
     lane: &Lane,
     text: &str,
     (state, account): (&State, &Account),
+    method: Method,
     reported: Option<Method>,
 ) -> Result<bool, Refusal> {
-    let mut is_refused = false;
-    // A match does not end the loop, so that the duration reveals nothing.
-    for verifier in decrypt(edge, (state, account), reported)? {
-        let password = factor::parse_password(text, Field::Other("new_password"))?;
-        let pool = &edge.parts().pool;
-        let verdict = pool.verify(lane, password, Some(verifier), None).await?;
-        is_refused |= matches!(verdict, Verdict::Right | Verdict::RightAsTyped);
+    let hashes = refused_passwords::hashes_with_history(state, account, method, reported);
+    if hashes.is_empty() {
+        return Ok(false);
     }
-    Ok(is_refused)
+    let verifiers = decrypt(edge, account, hashes)?;
+    let password = factor::parse_password(text, Field::Other("new_password"))?;
+    Ok(edge
+        .parts()
+        .pool
+        .matches_any(lane, password, verifiers)
+        .await?)
 }
 
 /// Refuses a card's first password if this very hash was reported. The node never sees that password,
@@ -62,7 +65,11 @@ pub fn check_card_hash(
     (state, account): (&State, &Account),
     new: &Verifier,
 ) -> Result<(), Refusal> {
-    let refused = decrypt(edge, (state, account), None)?;
+    let refused = decrypt(
+        edge,
+        account,
+        refused_passwords::hashes(state, account, None),
+    )?;
     if refused.iter().any(|one| one.as_bytes() == new.as_bytes()) {
         let should_be = "the hash of a new password; this one was reported as lost or stolen";
         return Err(Refusal::malformed(Field::Other("card.verifier"), should_be));

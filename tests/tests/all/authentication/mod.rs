@@ -8,6 +8,7 @@ pub(crate) mod initiation;
 pub(crate) mod large_revocation_list;
 pub(crate) mod migration;
 pub(crate) mod passkeys;
+mod password_policy;
 pub(crate) mod passwords;
 pub(crate) mod tokens;
 pub(crate) mod uniform_responses;

@@ -112,7 +112,7 @@ async fn password_rules_apply_to_initiation_and_password_change_s15_s17_s18_s19(
     let old = cluster.log_in(&WONG, CCMS_OTP, OTP, By::App(APP)).await;
     assert_eq!(refused(old), "CREDENTIALS_REJECTED");
     let new = cluster.log_in(&WONG, CCMS_OTP, OTP_S2, By::App(APP)).await;
-    // There is no password history rule: an earlier password may be reused (S17).
+    // Without a history in the policy, an earlier password may be reused (S17).
     let back = cluster.change_password(&new.unwrap(), OTP_S2, OTP).await;
     back.unwrap();
     cluster.with_app(&WONG).await;

@@ -233,6 +233,7 @@ pub(super) fn rejection(why: &Rejection) -> Cause {
         Rejection::CodesPaused { .. } => Cause::CodesPaused,
         Rejection::ProcedureEnded => Cause::Expired,
         Rejection::PasswordResetRefused => Cause::ResetRefused,
+        Rejection::PasswordRefused => Cause::WeakPassword,
         Rejection::WrongPortal => Cause::WrongPortal,
         Rejection::NotEnrolled { .. } => Cause::NotEnrolled,
         Rejection::MethodOff { .. } => Cause::MethodOff,

@@ -194,9 +194,6 @@ fn set_password(
     if let Err(effect) = check_password(state, &mut person, method, verdict, now) {
         return *effect;
     }
-    if is_refused {
-        return Effect::rejected(Rejection::PasswordRefused, person.event);
-    }
     let mut removals = Vec::new();
     if reason == Reason::LostOrCompromised {
         compromise::mark(state, &mut person.account);
@@ -209,6 +206,10 @@ fn set_password(
             Ok(events) => removals = events,
             Err(rejection) => return Effect::rejected(rejection, person.event),
         }
+    }
+    // This check is the last, so that a guess at a former password cannot be tested without a change.
+    if is_refused {
+        return Effect::rejected(Rejection::PasswordRefused, person.event);
     }
     let fresh = person.account.next_password(password.clone(), now);
     match method {
@@ -254,7 +255,9 @@ pub(super) fn check_password(
         return Ok(());
     }
     if !right {
-        account.attempts_mut(method).fail(address, now);
+        account
+            .attempts_mut(method)
+            .fail(&state.policy, address, now);
         state.put_account(account.clone());
     }
     let failed = Effect::failed(Answer::CredentialsRejected, event.clone());

@@ -97,10 +97,6 @@ pub(super) fn confirm(
         }
         Err(rejection) => return Effect::rejected(rejection, event),
     };
-    // Nothing is stored, so the same code can confirm another password.
-    if input.is_refused {
-        return Effect::rejected(Rejection::PasswordRefused, event);
-    }
     let codes = &input.additions.recovery_codes;
     if !codes.is_empty()
         && let Err(rejection) = recovery::set(state, &mut otp, codes, now)
@@ -119,6 +115,11 @@ pub(super) fn confirm(
         Ok(events) => events,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
+    // This check is the last, so that a guess at a former password cannot be tested without a change.
+    // Nothing is stored, so the same code can confirm another password.
+    if input.is_refused {
+        return Effect::rejected(Rejection::PasswordRefused, event);
+    }
     state.short_lived.procedures.remove(id);
     if is_recovery {
         // Whoever has the lost device may be logged in, or be recovering too.

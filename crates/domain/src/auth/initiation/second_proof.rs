@@ -27,10 +27,10 @@ pub(super) fn second_right(
     let channel_alone = required == RequiredProof::CurrentPassword;
     match proofs.second {
         SecondProof::CurrentPassword(verdict) if channel_alone => {
-            password_right(account, Method::Otp, *verdict, proofs.address, now)
+            password_right(state, account, Method::Otp, *verdict, proofs.address, now)
         }
         SecondProof::PasswordAndHalf { verdict, matched } if channel_alone => {
-            password_right(account, Method::Otp, *verdict, proofs.address, now)
+            password_right(state, account, Method::Otp, *verdict, proofs.address, now)
                 && *matched
                 && activation.issued(now).is_some()
         }
@@ -46,9 +46,14 @@ pub(super) fn second_right(
         | SecondProof::PasswordAndHalf { .. }
         | SecondProof::RejectedCard(_)
         | SecondProof::Swapped => false,
-        SecondProof::CardPassword(verdict) => {
-            password_right(account, Method::Smartcard, *verdict, proofs.address, now)
-        }
+        SecondProof::CardPassword(verdict) => password_right(
+            state,
+            account,
+            Method::Smartcard,
+            *verdict,
+            proofs.address,
+            now,
+        ),
         SecondProof::CardSignature(proof) => {
             card::check(state, account, proof.as_ref(), now).is_ok()
         }
@@ -60,6 +65,7 @@ pub(super) fn second_right(
 
 /// Whether the method's password is right. Counts a wrong one as a failure.
 fn password_right(
+    state: &State,
     account: &mut Account,
     method: Method,
     verdict: Verdict,
@@ -74,7 +80,9 @@ fn password_right(
         return false;
     }
     if !right {
-        account.attempts_mut(method).fail(address, now);
+        account
+            .attempts_mut(method)
+            .fail(&state.policy, address, now);
     }
     right
 }

@@ -403,7 +403,9 @@ pub(crate) fn check_password(
             if right.is_none() {
                 account
                     .attempts_mut(method)
-                    .record(subject.identifier(), |counters| counters.fail(address, now));
+                    .record(subject.identifier(), |counters| {
+                        counters.fail(&state.policy, address, now)
+                    });
                 state.put_account(account);
             }
             right
@@ -450,7 +452,7 @@ fn count_unknown(state: &mut State, now: UnixMs, id: UnknownId, address: Option<
         attempts: Attempts::default(),
         ends_at: now,
     });
-    unknown.attempts.fail(address, now);
+    unknown.attempts.fail(&state.policy, address, now);
     unknown.ends_at = now.plus(FORGOTTEN_AFTER_MS);
     state.unknown.set(unknown);
 }

@@ -374,6 +374,8 @@ impl Account {
         }
         let mut shown = self.clone();
         shown.attempts.clear();
+        // Any write erases what a shortened history no longer needs.
+        shown.refused_passwords.retain(|one| !one.is_routine);
         let blank = Ciphertext {
             key: 0,
             nonce: [0; 12],

@@ -8,6 +8,7 @@ pub(crate) mod institution;
 pub(crate) mod login;
 pub(crate) mod mailed_codes;
 pub(crate) mod migration;
+pub(crate) mod password_policy;
 pub(crate) mod portals;
 pub(crate) mod standards;
 pub(crate) mod used_steps;

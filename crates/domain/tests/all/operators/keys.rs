@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::authentication::password_policy::{change_and_back, set_history};
 use crate::world::*;
 use domain::access::keys::{self, CheckpointKey, Purpose, Reencrypted, SecretLocation, Stage};
 use domain::apply::outcome::Result as ApplyResult;
@@ -296,6 +297,26 @@ fn re_encryption_covers_refused_passwords() {
         let keys: Vec<_> = refused.iter().map(|one| one.verifier.key).collect();
         assert_eq!(keys, [3], "{who}");
     }
+    assert_eq!(world.state.values_encrypted_by(1), 0);
+}
+
+#[test]
+fn re_encryption_covers_the_password_history() {
+    let mut world = full();
+    set_history(&mut world, 3);
+    change_and_back(
+        &mut world,
+        &["second"],
+        domain::auth::change::Reason::Routine,
+    );
+    put_to_use(&mut world, 3, Purpose::Seal);
+    let values = waiting(&world.state, 3);
+    reencrypt(&mut world, 3, values);
+    let history = &world.state.account(&id("AU1")).unwrap().refused_passwords;
+    assert_eq!(
+        Vec::from_iter(history.iter().map(|one| one.verifier.key)),
+        [3, 3]
+    );
     assert_eq!(world.state.values_encrypted_by(1), 0);
 }
 

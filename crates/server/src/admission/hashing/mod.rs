@@ -46,6 +46,7 @@ type Reply<T> = oneshot::Sender<Result<T, Error>>;
 enum Job {
     Verify(Box<PasswordCheck>, Reply<Verdict>),
     Hash(Box<Password>, Reply<Verifier>),
+    MatchAny(Box<Password>, Vec<Verifier>, Reply<bool>),
 }
 
 impl Job {
@@ -54,6 +55,7 @@ impl Job {
         match self {
             Self::Verify(_, reply) => reply.is_closed(),
             Self::Hash(_, reply) => reply.is_closed(),
+            Self::MatchAny(_, _, reply) => reply.is_closed(),
         }
     }
 
@@ -63,6 +65,7 @@ impl Job {
         match self {
             Self::Verify(_, reply) => drop(reply.send(Err(why))),
             Self::Hash(_, reply) => drop(reply.send(Err(why))),
+            Self::MatchAny(_, _, reply) => drop(reply.send(Err(why))),
         }
     }
 }
@@ -83,7 +86,7 @@ pub struct HashingPool(Arc<PoolHandle>);
 /// The pool's shared state. Dropping it closes the queue, which stops the threads.
 struct PoolHandle {
     waiting: Arc<FairQueue<Job>>,
-    /// The number of jobs run so far.
+    /// The number of passwords verified or hashed so far.
     hashed: Arc<AtomicU64>,
 }
 
@@ -183,6 +186,22 @@ impl HashingPool {
     pub async fn hash(&self, lane: &Lane, password: Password) -> Result<Verifier, Error> {
         let (reply, receiver) = oneshot::channel();
         self.enqueue(lane, Job::Hash(Box::new(password), reply))?;
+        receiver.await.map_err(|_| Error::Stopped)?
+    }
+
+    /// Whether the password matches any of these hashes. They are one job, so that in a rush a
+    /// change of password waits for its turn once, and not once for each former password.
+    ///
+    /// # Errors
+    /// `QueueFull` if the queue is full, or if this job is evicted for one from a less busy source.
+    pub async fn matches_any(
+        &self,
+        lane: &Lane,
+        password: Password,
+        verifiers: Vec<Verifier>,
+    ) -> Result<bool, Error> {
+        let (reply, receiver) = oneshot::channel();
+        self.enqueue(lane, Job::MatchAny(Box::new(password), verifiers, reply))?;
         receiver.await.map_err(|_| Error::Stopped)?
     }
 
@@ -286,6 +305,15 @@ impl Worker {
             Job::Hash(password, reply) => {
                 self.hashed.fetch_add(1, Ordering::Relaxed);
                 let _gone = reply.send(self.hash(&password).map_err(Error::from));
+            }
+            Job::MatchAny(password, verifiers, reply) => {
+                // A match does not end the loop, so that the duration reveals nothing.
+                let matched = verifiers.iter().try_fold(false, |matched, verifier| {
+                    self.hashed.fetch_add(1, Ordering::Relaxed);
+                    let verdict = self.verify(&password, Some(verifier))?;
+                    Ok(matched || verdict != Verdict::Wrong)
+                });
+                let _gone = reply.send(matched);
             }
         }
     }
@@ -464,6 +492,17 @@ mod tests {
         assert_eq!(right.await, Ok(Verdict::Right));
         let wrong = pool.verify(&lane, password("high tide at noon"), verifier().await, None);
         assert_eq!(wrong.await, Ok(Verdict::Wrong));
+    }
+
+    #[tokio::test]
+    async fn former_passwords_take_one_place_in_the_queue_and_are_all_checked_s17() {
+        let (pool, lane) = (pool(1, 1), lane());
+        for (text, expected) in [("low tide at noon", true), ("high tide at noon", false)] {
+            let former = Vec::from_iter((0..4).map(|_| stored_verifier(pool_params())));
+            let before = pool.hashed();
+            let matched = pool.matches_any(&lane, password(text), former).await;
+            assert_eq!((matched, pool.hashed() - before), (Ok(expected), 4));
+        }
     }
 
     #[tokio::test]

@@ -142,7 +142,8 @@ pub(super) fn password_refused() -> ErrorSpec {
     ErrorSpec::invalid(
         ErrorReason::PasswordBlocked,
         "new_password",
-        "the password was reported as lost or known to somebody else: choose another",
+        "the password was used recently, or was reported as lost or known to somebody else: \
+         choose another",
     )
     .in_chinese(Some(super::words::PASSWORD_REFUSED.to_owned()))
 }

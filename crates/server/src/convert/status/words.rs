@@ -116,7 +116,7 @@ const CHINESE: &[(ErrorReason, &str)] = &[
     (ErrorReason::LineChanged, START_AGAIN),
 ];
 
-pub(super) const PASSWORD_REFUSED: &str = "此密碼曾被報告遺失或外洩，請另選密碼";
+pub(super) const PASSWORD_REFUSED: &str = "此密碼最近曾經使用，或曾被報告遺失或外洩，請另選密碼";
 const BUSY: &str = "系統繁忙，請稍後再試";
 const START_AGAIN: &str = "請重新開始";
 

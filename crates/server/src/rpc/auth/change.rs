@@ -64,10 +64,11 @@ pub(super) async fn password(
     let lane = call.lane(address, account.id.as_str());
     let verdict = factor::verify_password(edge, &lane, current, Some(account), method).await?;
     let new = &body.new_password;
-    let password = factor::new_password(edge, &lane, new, Some(account), method).await?;
+    let password = factor::new_password(edge, &lane, new, (&state, account), method).await?;
     let reported = (reason == Reason::LostOrCompromised).then_some(method);
     let is_refused =
-        refused_passwords::is_refused(edge, &lane, new, (&state, account), reported).await?;
+        refused_passwords::is_refused(edge, &lane, new, (&state, account), method, reported)
+            .await?;
     // An unfinished upgrade must not stop anybody from changing a compromised password.
     let evicts_thief =
         reason == Reason::LostOrCompromised && state.rules().confirms_authenticators_after_theft();

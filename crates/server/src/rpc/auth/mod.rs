@@ -11,6 +11,7 @@ pub(crate) mod rehash;
 
 use consensus::replication::line::Error as LineError;
 use credential::secret::PASSWORD_LENGTH_MAX;
+use domain::auth::attempts;
 use domain::auth::factor::Method;
 use domain::auth::institution::Offer;
 use domain::auth::migration;
@@ -185,8 +186,6 @@ async fn landing_options(
         )),
         url: link.url.to_string(),
     });
-    let min = credential::password::rules::LENGTH_MIN;
-    let max = PASSWORD_LENGTH_MAX;
     let support = edge.support();
     let policy = state.policy();
     let passkeys = policy.passkeys.as_deref();
@@ -203,13 +202,7 @@ async fn landing_options(
         ),
         options,
         session: session_window(languages, &state, &service),
-        password_rules: Some(auth::PasswordRules {
-            length_min: u32::try_from(min).unwrap_or_default(),
-            length_max: u32::try_from(max).unwrap_or_default(),
-            text: Some(translated(languages, &|t| {
-                t.password_rules(&max.to_string(), &min.to_string())
-            })),
-        }),
+        password_rules: Some(password_rules(languages, &state)),
         support: Some(auth::SupportContact {
             text: Some(configured(
                 languages,
@@ -227,6 +220,34 @@ async fn landing_options(
         recovery_codes_enabled: policy.recovery_codes && state.rules().has_recovery_codes(),
         phishing_resistant_administrators: policy.phishing_resistant_administrators,
     })
+}
+
+fn password_rules(languages: &Languages, state: &State) -> auth::PasswordRules {
+    let (min, max) = (
+        crate::edge::factor::password_length_min(state),
+        PASSWORD_LENGTH_MAX,
+    );
+    let history = state.policy().password_history;
+    let text = translated(languages, &|t| {
+        let rules = t.password_rules(&max.to_string(), &min.to_string());
+        match history {
+            0 => rules,
+            1 => t
+                .language
+                .sentences(&[rules.as_str(), t.password_not_current]),
+            _ => t
+                .language
+                .sentences(&[rules, t.password_history(&history.to_string())]),
+        }
+    });
+    auth::PasswordRules {
+        length_min: u32::try_from(min).unwrap_or_default(),
+        length_max: u32::try_from(max).unwrap_or_default(),
+        text: Some(text),
+        history_count: history,
+        failures_before_wait: attempts::FREE_FAILURES,
+        first_wait: Some(convert::duration(attempts::first_wait_ms(state.policy()))),
+    }
 }
 
 /// The session that is open, interrupted or next.

@@ -56,7 +56,7 @@ pub(in crate::rpc::auth) async fn confirm(
         let ended = || Refusal::rejected(Rejection::ProcedureEnded, now);
         let account = in_progress.and(account).ok_or_else(ended)?;
         // The refused passwords are not checked here, because the last proof is still missing.
-        factor::check_new_password(edge, &body.new_password, Some(account)).await?;
+        factor::check_new_password(edge, &body.new_password, (&state, account)).await?;
         return Ok(auth::ConfirmInitiationResponse::default());
     }
     let is_reset = matches!(setting, Some(SetUpTarget::Password { .. }));
@@ -81,9 +81,10 @@ pub(in crate::rpc::auth) async fn confirm(
         }
         (Some(account), Some(SetUp::Both | SetUp::Password) | None, text) => {
             let lane = call.lane(address, account.id.as_str());
-            let set = factor::new_password(edge, &lane, text, Some(account), Method::Otp).await?;
+            let owner = (&*state, account);
+            let set = factor::new_password(edge, &lane, text, owner, Method::Otp).await?;
             is_refused =
-                refused_passwords::is_refused(edge, &lane, text, (&state, account), None).await?;
+                refused_passwords::is_refused(edge, &lane, text, owner, Method::Otp, None).await?;
             Some(set)
         }
     };

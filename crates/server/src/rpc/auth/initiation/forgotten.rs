@@ -162,13 +162,10 @@ pub(in crate::rpc::auth) async fn confirm(
     let (mut password, mut is_refused) = (None, false);
     if let Some((account, _)) = found {
         let lane = call.lane(address, account.id.as_str());
-        password = Some(
-            factor::new_password(edge, &lane, &body.new_password, Some(account), Method::Otp)
-                .await?,
-        );
-        let new = &body.new_password;
+        let (new, owner) = (&body.new_password, (&*state, account));
+        password = Some(factor::new_password(edge, &lane, new, owner, Method::Otp).await?);
         is_refused =
-            refused_passwords::is_refused(edge, &lane, new, (&state, account), None).await?;
+            refused_passwords::is_refused(edge, &lane, new, owner, Method::Otp, None).await?;
     }
     let command = domain::Command::Initiation(wrap(Command::Confirm {
         procedure,
