@@ -28,6 +28,7 @@ suite("brands", SESSION_ONE, ({ deployment, visit }) => {
   async function inspect({ page }, name) {
     assert.equal(await page.locator("main .button:not(.quiet):visible").count(), 1, `${name}: main actions`);
     const trouble = page.locator("#trouble summary");
+    if (await page.locator("#trouble[open]").count()) await trouble.click();
     await page.evaluate(AXE);
     for (const width of [1280, 320]) {
       await page.setViewportSize({ width, height: 720 });
@@ -56,9 +57,10 @@ suite("brands", SESSION_ONE, ({ deployment, visit }) => {
     await tab.goto(LOGIN);
     await look("password");
     await tab.submit({ user_id: person.email, password: PASSWORD });
+    await look("code");
     await tab.submit({ code: "12345678" });
     assert.equal((await tab.text("body")).match(/is not correct/g).length, 1);
-    await look("code");
+    await look("refused");
 
     await tab.click("#first-time");
     await look("set-up");

@@ -99,10 +99,20 @@ suite("logging in", MONDAY, ({ deployment, visit }) => {
     await user.isLoggedIn();
   });
 
+  test("after a mistyped password, the refusal's main action logs in", async () => {
+    const user = await visit(wong);
+    await user.tryOtp({ password: "not the password" });
+    await user.tab.shows("#notice", "is not correct");
+    assert.ok(await user.tab.page.isVisible("#forgot"));
+    await user.tab.submit({ code: await user.codeAfter(() => user.tab.submit({ password: wong.password })) });
+    await user.isLoggedIn();
+  });
+
   test("a mistyped code can be corrected", async () => {
     const [user, code] = await atCodePage(chan);
     await user.tab.submit({ code: code.replace(/^./, (digit) => (Number(digit) + 1) % 10) });
     await user.tab.shows("#notice", "is not correct");
+    await user.tab.click("#second-step");
     await user.tab.submit({ code });
     await user.isLoggedIn();
   });
@@ -188,6 +198,7 @@ suite("logging in", MONDAY, ({ deployment, visit }) => {
     const code = await user.enterPassword();
     await user.tab.submit({ code: "0" });
     assert.match(await user.tab.text("#notice"), /\p{Script=Han}/u);
+    await user.tab.click("#second-step");
     await user.tab.submit({ code });
     await user.isLoggedIn();
     assert.equal(await user.tab.page.getAttribute("html", "lang"), "zh-Hant");

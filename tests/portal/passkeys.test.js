@@ -70,7 +70,6 @@ suite("passkeys", SESSION_ONE, ({ deployment, visit }) => {
     assert.equal(await mainAction(), "Log in");
     await tab.click(PASSKEY);
     await tab.shows("#notice", "password or passkey is not correct");
-    await tab.click("#restart");
     await tab.submit({ password: wong.password });
     await tab.click(PASSKEY);
     await user.isLoggedIn();

@@ -159,9 +159,9 @@ suite("proxies", MONDAY, ({ deployment, visit }) => {
       await user.enterPassword();
       await user.tab.click(cancel);
       await user.tab.click(choose);
-      const code = await user.enterPassword();
+      await user.enterPassword();
       await user.tab.submit({ code: "0" });
-      await user.tab.submit({ code });
+      await user.tab.submit({ code: await user.enterPassword() });
       assert.equal(JSON.parse(await user.tab.text("pre")).url, LONG_PATH);
     });
 

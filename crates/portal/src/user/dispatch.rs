@@ -19,7 +19,7 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
     if !v.query("proof").is_empty() {
         return accept_card(&v, &flow, v.query("proof").to_owned()).await;
     }
-    match &flow.step {
+    let reply = match &flow.step {
         FlowStage::Login(pending) => login::show_factor(&v, &flow, pending).await,
         FlowStage::Activation(pending) => setup::show_activation(&v, &flow, pending).await,
         FlowStage::Enrol(pending) => enrol::show(&v, &flow, pending).await,
@@ -28,8 +28,22 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         FlowStage::Authorise(pending) => change::show(&v, &flow, pending).await,
         FlowStage::ProveReset(pending) => forgotten::show_proof(&v, &flow, pending).await,
         FlowStage::ResetPassword(pending) => forgotten::show_password(&v, &flow, pending).await,
-        FlowStage::ShowCodes(new) => recovery::show_codes(&v, &flow, new).await,
+        // The codes are still there after a new login.
+        FlowStage::ShowCodes(new) => return recovery::show_codes(&v, &flow, new).await,
+    };
+    match reply {
+        Err(Failure::LoginRequired) => Ok(log_in_and_restart(&v, &flow)),
+        reply => reply,
     }
+}
+
+/// A step-up and what follows it end with their login, so the next login leads to the first page.
+fn log_in_and_restart(v: &Visit, flow: &Flow) -> Response {
+    flow.finish(v);
+    v.remove_login_cookie();
+    let landing = format::url(v.home(), &[("next", &flow.restart_url())]);
+    let notice = Notice::new(Tone::Warning, v.common().form_after_login_ended);
+    v.redirect_with(&landing, notice)
 }
 
 pub(super) async fn submit(v: Visit, Path(id): Path<String>) -> Reply {
@@ -76,19 +90,10 @@ pub(super) async fn submit(v: Visit, Path(id): Path<String>) -> Reply {
     };
     match reply {
         Err(failure) if failure.ends_flow() => Ok(flow.abort(&v, &failure, None)),
+        Err(Failure::LoginRequired) => Ok(log_in_and_restart(&v, &flow)),
         Err(failure) if by_passkey && failure.is(REJECTED) => {
-            let p = AuthenticatorTexts::get(v.language());
-            let text = match v.field("step") {
-                "login" => p.login_rejected,
-                _ => p.rejected,
-            };
+            let text = AuthenticatorTexts::get(v.language()).rejected;
             Ok(v.failed(&flow.url(), &failure, Some(text)))
-        }
-        // Any of three inputs may be wrong, so the error does not belong beside the code.
-        Err(failure) if v.field("step") == "login" && failure.is(REJECTED) => {
-            let page = format::url(&flow.url(), &[("with", v.query("with"))]);
-            let text = UserTexts::get(v.language()).login_rejected;
-            Ok(v.failed(&page, &failure, Some(text)))
         }
         Err(failure) => {
             let t = UserTexts::get(v.language());

@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 use askama::Template;
+use proto::ErrorReason;
 use proto::auth::v1::{
     ConfirmAddAuthenticatorRequest, ConfirmInitiationRequest, ConfirmReplaceChannelRequest,
 };
@@ -17,6 +18,7 @@ use super::flow::{
     AuthenticatorKey, EnrolmentKind, Flow, FlowStage, NewCodes, PendingEnrolment, SetupGoal,
 };
 use super::login::url_after_setup;
+use super::tries;
 use crate::i18n::{AuthenticatorTexts, UserTexts};
 use crate::web::{Failure, FormCheck, LoginCookie, Reply, Visit, Width, format};
 
@@ -167,22 +169,28 @@ pub(super) async fn confirm(v: &Visit, flow: &Flow, pending: &PendingEnrolment) 
             confirm_setup(v, flow, &pending).await
         }
     };
-    // Only the last step reveals that the password was reported as lost, so go back to its page.
-    if pending.password.is_some()
-        && reply
-            .as_ref()
-            .is_err_and(|one| one.is(proto::ErrorReason::PasswordBlocked))
-    {
+    let Err(failure) = reply else {
+        return reply;
+    };
+    // Only the last step reveals a former password, or a rule that was tightened meanwhile. The
+    // password and a reset's ticks are on the page before.
+    let is_weak = matches!(&failure, Failure::Cluster(error)
+        if error.known_reason().is_some_and(ErrorReason::is_weak_password));
+    if pending.password.is_some() && (is_weak || failure.is(ErrorReason::LastAuthenticator)) {
         pending.password = None;
         flow.advance(v, FlowStage::Enrol(pending))?;
-        return reply;
+        let text = AuthenticatorTexts::get(v.language()).confirm_one;
+        return Err(failure.beside(ErrorReason::LastAuthenticator, "kept", text));
     }
-    reply.map_err(|failure| {
-        if pending.creates_passkey() {
-            passkey::note_refusal(v, &failure);
-        }
-        beside_name(v, failure)
-    })
+    if pending.creates_passkey() {
+        passkey::note_refusal(v, &failure);
+    }
+    // Room is made on the list of authenticators.
+    if pending.kind == EnrolmentKind::Addition && failure.is(ErrorReason::AuthenticatorLimit) {
+        return Ok(flow.abort(v, &failure, None));
+    }
+    let reply = tries::end_if_last(v, flow, FlowStage::Enrol(pending), failure);
+    reply.map_err(|failure| beside_name(v, failure))
 }
 
 async fn confirm_replacement(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> Reply {

@@ -4,6 +4,8 @@
 //! share the URL, so the back button shows the current step instead of a stale form. The
 //! destination after a login can exceed a cookie, so it stays in the URL.
 
+use std::mem::discriminant;
+
 use askama::Template;
 use axum::response::Response;
 use proto::auth::v1::{AuthenticatorEnrolment, CardChallenge};
@@ -34,6 +36,9 @@ pub(super) struct Flow {
     #[serde(skip)]
     pub(super) destination: String,
     pub(super) step: FlowStage,
+    /// The number of codes and proofs that the cluster has rejected at this stage.
+    #[serde(default)]
+    pub(super) rejections: u8,
     saved: i64,
 }
 
@@ -50,15 +55,29 @@ pub(super) enum FlowStage {
     ResetPassword(PendingReset),
 }
 
+impl FlowStage {
+    /// When the stage expires, if the cluster then rejects a right code like a wrong one.
+    pub(super) fn expires_ms(&self) -> Option<u64> {
+        match self {
+            Self::Login(pending) => Some(pending.expires_ms),
+            Self::Activation(pending) => pending.expires_ms,
+            Self::ProveReset(pending) => pending.expires_ms,
+            Self::Enrol(_)
+            | Self::StepUp(_)
+            | Self::ChooseChannel { .. }
+            | Self::Authorise(_)
+            | Self::ShowCodes(_)
+            | Self::ResetPassword(_) => None,
+        }
+    }
+}
+
 /// Waits for the second factor.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct PendingLogin {
     pub(super) login_id: String,
     /// When the cluster ends the login, in milliseconds since 1970.
     pub(super) expires_ms: u64,
-    /// The number of second factors that the cluster has rejected.
-    #[serde(default)]
-    pub(super) rejections: u8,
     pub(super) user_id: String,
     /// Set for a smartcard login.
     pub(super) card_url: Option<String>,
@@ -71,6 +90,8 @@ pub(super) struct PendingLogin {
 pub(super) struct PendingActivation {
     pub(super) user_id: String,
     pub(super) card_url: Option<String>,
+    /// When the mailed code expires, in milliseconds since 1970.
+    pub(super) expires_ms: Option<u64>,
     /// Set once the cluster has accepted the mailed code.
     pub(super) accepted: Option<AcceptedCode>,
 }
@@ -80,6 +101,11 @@ pub(super) struct PendingActivation {
 pub(super) struct PendingProof {
     pub(super) user_id: String,
     pub(super) card_url: Option<String>,
+    /// When the mailed code expires, in milliseconds since 1970.
+    pub(super) expires_ms: Option<u64>,
+    /// Whether the cluster has already refused an app's code as too weak.
+    #[serde(default)]
+    pub(super) refuses_code: bool,
     /// The mailed code as typed, while the browser visits the card listener.
     pub(super) code: String,
 }
@@ -289,6 +315,7 @@ impl Flow {
             restart,
             destination: v.destination(),
             step,
+            rejections: 0,
             saved: unix_seconds(),
         };
         flow.save(v)
@@ -318,13 +345,19 @@ impl Flow {
             // The new codes have voided any earlier ones.
             Self::with_codes_of(v, &new.user_id).for_each(|earlier| earlier.finish(v));
         }
+        let is_same_stage = discriminant(&step) == discriminant(&self.step);
+        self.save_step(v, step, if is_same_stage { self.rejections } else { 0 })
+    }
 
+    /// Like `advance`, with this number of rejections.
+    pub(super) fn save_step(&self, v: &Visit, step: FlowStage, rejections: u8) -> Reply {
         let flow = Self {
             id: self.id.clone(),
             area: self.area,
             restart: self.restart.clone(),
             destination: self.destination.clone(),
             step,
+            rejections,
             saved: unix_seconds(),
         };
         flow.save(v)

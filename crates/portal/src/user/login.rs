@@ -22,14 +22,12 @@ use super::authenticators::passkey::{self, Requirement};
 use super::client_request::ClientRequest;
 use super::flow::{Flow, FlowStage, PendingLogin, required_card_url};
 use super::landing::method_title;
+use super::tries::{self, Ending};
 use crate::i18n::{AuthenticatorTexts, SsoTexts, UserTexts, translation};
 use crate::web::{
-    Failure, FormCheck, LoginCookie, Notice, Reply, Tone, Visit, Width, allow_any_form_target,
-    format,
+    Area, Failure, FormCheck, LoginCookie, Notice, Reply, Tone, Visit, Width,
+    allow_any_form_target, format,
 };
-
-/// The cluster ends a login after this many rejected second factors.
-const TRIES_MAX: u8 = 5;
 
 #[derive(Template)]
 #[template(path = "user/login.html")]
@@ -53,6 +51,10 @@ struct LoginPage<'a> {
     password_page: Option<String>,
     forgot: String,
     recover: String,
+    /// States a wait after wrong passwords that is longer than usual; otherwise empty.
+    wait_rule: &'a str,
+    /// Leads to the second step of a login that was just refused, if it has tries left.
+    second_step: Option<String>,
 }
 
 #[derive(Template)]
@@ -89,6 +91,7 @@ pub(super) async fn show(v: Visit) -> Reply {
     let leads_with_passkey = can.passkeys
         && v.query("with").is_empty()
         && (requirement.is_some() || LastMethod::Passkey.is_remembered(&v));
+    let wait_rule = wait_rule(&v).await.unwrap_or_default();
     let page = LoginPage {
         v: &v,
         t,
@@ -107,12 +110,27 @@ pub(super) async fn show(v: Visit) -> Reply {
         password_page: leads_with_passkey.then(|| password_url(&v, &option)),
         forgot: sibling_url(&v, "forgot", &option),
         recover: sibling_url(&v, "recover", &option),
+        wait_rule: &wait_rule,
+        second_step: refused_login(&v).map(|flow| flow.url()),
     };
     let mut response = v.page(page.title, Width::Narrow, &page).await?;
     if can.passkeys {
         allow_destination(&v, &mut response);
     }
     Ok(response)
+}
+
+/// Returns the login whose refusal led to this page, if it is still open.
+fn refused_login(v: &Visit) -> Option<Flow> {
+    Flow::load(v, v.query("refused")).filter(|flow| matches!(flow.step, FlowStage::Login(_)))
+}
+
+async fn wait_rule(v: &Visit) -> Option<String> {
+    let info = v.info().await?;
+    let rules = info.password_rules.as_ref()?;
+    let minutes = u64::try_from(rules.first_wait?.seconds).ok()?.div_ceil(60);
+    let (t, count) = (UserTexts::get(v.language()), rules.failures_before_wait);
+    (minutes > 1).then(|| t.wait_rule(&count.to_string(), &minutes.to_string()))
 }
 
 /// Returns the URL of an entry page, with the login page's option, user id and destination.
@@ -153,10 +171,14 @@ pub(super) fn beside_typed_name(v: &Visit, failure: Failure) -> Failure {
 
 /// Lets a form that completes a login end at an application.
 fn allow_destination(v: &Visit, response: &mut Response) {
-    // The portal's own pages are paths, and applications are absolute URLs.
-    if v.destination().starts_with("http") || ClientRequest::from_destination(v).is_some() {
+    if is_for_application(v) {
         allow_any_form_target(response);
     }
+}
+
+fn is_for_application(v: &Visit) -> bool {
+    // The portal's own pages are paths, and applications are absolute URLs.
+    v.destination().starts_with("http") || ClientRequest::from_destination(v).is_some()
 }
 
 async fn log_in_with_passkey(v: &Visit, option: &LandingOption) -> Reply {
@@ -176,14 +198,19 @@ async fn log_in_with_passkey(v: &Visit, option: &LandingOption) -> Reply {
             let failure = Failure::Invalid(p.needs_password);
             return Ok(v.failed(&password_url(v, option), &failure, None));
         }
-        Err(failure) if failure.is(ErrorReason::ApplicationDenied) => {
-            return Ok(v.failed(&v.landing_url(), &failure, None));
-        }
+        // The passkey may have been removed, so the password leads, unless a code would not do.
         Err(failure) if failure.is(REJECTED) => {
-            let page = sibling_url(v, "login", option);
+            let is_known = !v.query("needs").is_empty();
+            let page = match Requirement::for_login(v, Features::read(v).await, is_known) {
+                Some(_) => format::url(
+                    &sibling_url(v, "login", option),
+                    &[("needs", v.query("needs"))],
+                ),
+                None => password_url(v, option),
+            };
             return Ok(v.failed(&page, &failure, Some(p.rejected)));
         }
-        Err(failure) => return Err(failure),
+        Err(failure) => return lead_elsewhere(v, &failure).ok_or(failure),
     };
     let missing = Failure::Internal("LogInWithPasskey returned no login");
     let verified = response.login.ok_or(missing)?;
@@ -211,7 +238,10 @@ pub(super) async fn begin(v: Visit) -> Reply {
         Err(failure) if failure.lost_response() => {
             return Ok(log_in_again(&v, &password_url(&v, &option), &failure));
         }
-        begun => begun.map_err(|failure| beside_typed_name(&v, failure))?,
+        Err(failure) => {
+            return lead_elsewhere(&v, &failure).ok_or_else(|| beside_typed_name(&v, failure));
+        }
+        Ok(begun) => begun,
     };
     let passkey = passkey::request_options(&v, begun.passkey_challenge.take()).await;
     let normalised = begun
@@ -233,7 +263,6 @@ pub(super) async fn begin(v: Visit) -> Reply {
     let pending = PendingLogin {
         login_id: begun.login_id,
         expires_ms,
-        rejections: 0,
         user_id: user_id
             .chars()
             .take(crate::user::flow::USER_ID_CHARS_MAX)
@@ -241,6 +270,9 @@ pub(super) async fn begin(v: Visit) -> Reply {
         card_url: card_url.transpose()?,
         passkey,
     };
+    if let Some(refused) = refused_login(&v) {
+        refused.finish(&v);
+    }
     Flow::start(&v, restart, FlowStage::Login(pending))
 }
 
@@ -263,7 +295,7 @@ pub(super) async fn show_factor(v: &Visit, flow: &Flow, pending: &PendingLogin) 
         v,
         t,
         user_id: &pending.user_id,
-        restart: &flow.restart_url(),
+        restart: &retype_url(flow, pending, false),
         p,
         hides_passkey: requirement.is_none() && LastMethod::Code.is_remembered(v),
         requirement,
@@ -286,8 +318,16 @@ pub(super) async fn resend(v: &Visit, flow: &Flow, pending: &PendingLogin) -> Re
         login_id: pending.login_id.clone(),
         ..Default::default()
     };
-    v.call(request).await?;
-    let notice = Notice::new(Tone::Neutral, UserTexts::get(v.language()).resent);
+    let t = UserTexts::get(v.language());
+    match v.call(request).await {
+        // The cluster's wait lasts until this login ends, but a new one gets a code at once.
+        Err(failure) if failure.is(ErrorReason::RateLimited) => {
+            let notice = Notice::new(Tone::Warning, t.resends_used);
+            return Ok(v.redirect_with(&retype_url(flow, pending, true), notice));
+        }
+        resent => resent?,
+    };
+    let notice = Notice::new(Tone::Neutral, t.resent);
     Ok(v.redirect_with(&code_url(flow), notice))
 }
 
@@ -316,19 +356,22 @@ pub(super) async fn verify(
         }
         // The factor was right, but the account may not log in here. Another code would not help.
         Err(failure) if is_final(&failure) => return Ok(flow.abort(v, &failure, None)),
-        // The login page offers a passkey, and the way to add one.
+        // The login page offers a passkey, and the way to add one. The landing page offers the card.
         Err(failure) if failure.is(ErrorReason::PhishingResistantRequired) => {
             flow.finish(v);
-            let page = format::url(&flow.sibling_url("login", pending), &[("needs", "passkey")]);
+            let page = if Features::read(v).await.passkeys {
+                format::url(&flow.sibling_url("login", pending), &[("needs", "passkey")])
+            } else {
+                v.landing_url()
+            };
             return Ok(v.failed(&page, &failure, None));
         }
-        // The landing page has the other methods.
-        Err(failure) if failure.is(ErrorReason::ApplicationDenied) => {
+        Err(failure) if failure.is(REJECTED) => return after_rejection(v, flow, pending, &failure),
+        Err(failure) => {
+            let response = lead_elsewhere(v, &failure).ok_or(failure)?;
             flow.finish(v);
-            return Ok(v.failed(&v.landing_url(), &failure, None));
+            return Ok(response);
         }
-        Err(failure) if failure.is(REJECTED) => return after_rejection(v, flow, pending, failure),
-        Err(failure) => return Err(failure),
     };
     flow.finish(v);
     if let Some(method) = method {
@@ -337,38 +380,32 @@ pub(super) async fn verify(
     enter(v, verified, &flow.destination).await
 }
 
-/// The cluster rejects an ended login like a wrong code, but another code would not help.
-fn after_rejection(v: &Visit, flow: &Flow, pending: &PendingLogin, failure: Failure) -> Reply {
-    let t = UserTexts::get(v.language());
-    let is_late = matches!(&failure, Failure::Cluster(error)
-        if error.metadata("reference").is_some_and(|shown| is_after(shown, pending.expires_ms)));
-    if is_late || v.config().cluster.request_ids().now_ms() >= pending.expires_ms {
-        return Ok(flow.abort(v, &failure, Some(t.login_expired)));
-    }
-    let rejections = pending.rejections.saturating_add(1);
-    if rejections >= TRIES_MAX {
-        return Ok(flow.abort(v, &failure, Some(t.login_tries_used)));
-    }
-    let counted = PendingLogin {
-        rejections,
-        ..pending.clone()
-    };
-    flow.advance(v, FlowStage::Login(counted))?;
-    Err(failure)
+/// Returns the URL of the form for the password. With `is_open`, it also links to this login.
+fn retype_url(flow: &Flow, pending: &PendingLogin, is_open: bool) -> String {
+    let refused = if is_open { flow.id.as_str() } else { "" };
+    let parameters = [("with", "password"), ("refused", refused)];
+    format::url(&flow.sibling_url("login", pending), &parameters)
 }
 
-/// Whether a refusal came after this time by the cluster's clock, which may be ahead of the
-/// portal's. The first seven digits of its reference are the last seven of its second.
-fn is_after(reference: &str, unix_ms: u64) -> bool {
-    const SECONDS: u64 = 10_000_000;
-    let digits = reference.replace('-', "");
-    let second = digits.get(..7).and_then(|text| text.parse::<u64>().ok());
-    second
-        .filter(|_| unix_ms != u64::MAX)
-        .is_some_and(|second| {
-            let later = (second + SECONDS - unix_ms / 1_000 % SECONDS) % SECONDS;
-            (1..SECONDS / 2).contains(&later)
-        })
+/// Leads back to the password. The cluster does not reveal which input was wrong (S23), and only a
+/// new login corrects all of them.
+fn after_rejection(v: &Visit, flow: &Flow, pending: &PendingLogin, failure: &Failure) -> Reply {
+    let t = UserTexts::get(v.language());
+    // A card's challenge counts once.
+    if pending.card_url.is_some() {
+        return Ok(flow.abort(v, failure, Some(t.card_rejected)));
+    }
+    let ending = tries::count(v, flow, FlowStage::Login(pending.clone()), failure)?;
+    let text = match ending {
+        Some(Ending::Expired) => t.login_expired,
+        _ if passkey::is_submitted(v) => AuthenticatorTexts::get(v.language()).login_rejected,
+        Some(Ending::TriesUsed) | None => t.login_rejected,
+    };
+    if ending.is_some() {
+        flow.finish(v);
+    }
+    let page = retype_url(flow, pending, ending.is_none());
+    Ok(v.failed(&page, failure, Some(text)))
 }
 
 /// Stores a new login in the browser, and leads on to its destination.
@@ -413,14 +450,30 @@ async fn replace(v: &Visit, earlier: &str, new: &str) -> Result<(), Failure> {
     }
 }
 
+/// If no login with this option can succeed, leads to the landing page that has the person's options.
+fn lead_elsewhere(v: &Visit, failure: &Failure) -> Option<Response> {
+    // An application belongs to one area, so only another account can finish its login.
+    if failure.is(ErrorReason::WrongPortal) && !is_for_application(v) {
+        let other = if v.is_dms() { Area::Ccms } else { Area::Dms };
+        let text = UserTexts::get(v.language()).log_in_here;
+        return Some(v.redirect_with(other.home(), Notice::new(Tone::Warning, text)));
+    }
+    let reasons = [
+        ErrorReason::WrongPortal,
+        ErrorReason::ApplicationDenied,
+        ErrorReason::MethodOff,
+        ErrorReason::RevocationListOverdue,
+        ErrorReason::SessionClosed,
+    ];
+    let needs_other_option = reasons.iter().any(|reason| failure.is(*reason));
+    needs_other_option.then(|| v.failed(&v.landing_url(), failure, None))
+}
+
 fn is_final(failure: &Failure) -> bool {
     [
-        ErrorReason::WrongPortal,
         ErrorReason::NotEnrolled,
-        ErrorReason::MethodOff,
         ErrorReason::AccessOnHold,
         ErrorReason::ParticipantSuspended,
-        ErrorReason::SessionClosed,
     ]
     .iter()
     .any(|reason| failure.is(*reason))
@@ -491,18 +544,4 @@ fn choose_again(v: &Visit) -> Response {
     }
     let text = UserTexts::get(v.language()).option_gone;
     v.redirect_with(&landing, Notice::new(Tone::Warning, text))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_after;
-
-    #[test]
-    fn reference_shows_whether_the_login_had_expired() {
-        assert!(is_after("8986-6589-2308", 1_798_986_058_000));
-        assert!(!is_after("8986-6589-2308", 1_798_986_700_000));
-        // The seconds wrap around.
-        assert!(is_after("0000-0051-2308", 1_799_999_999_000));
-        assert!(!is_after("9999-9991-2308", 1_800_000_100_000));
-    }
 }

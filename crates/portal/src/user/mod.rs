@@ -16,6 +16,7 @@ mod login;
 mod refusal;
 mod setup;
 mod step_up;
+mod tries;
 
 use axum::Router;
 use axum::routing::{get, post};

@@ -17,8 +17,16 @@ use super::flow::{
     SetupGoal, card_url,
 };
 use super::login::{beside_typed_name, entry_url, typed_name};
+use super::tries;
 use crate::i18n::{AuthenticatorTexts, UserTexts};
 use crate::web::{Failure, FormCheck, Reply, Visit, Width, format};
+
+/// The refusals that another kind of authenticator avoids.
+const WRONG_CHOICES: [ErrorReason; 3] = [
+    ErrorReason::PhishingResistantRequired,
+    ErrorReason::PasskeysOff,
+    ErrorReason::PasskeyOnBranch,
+];
 
 /// A set-up step that follows the user id.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -110,6 +118,7 @@ pub(super) async fn request_code(v: Visit) -> Reply {
             .chars()
             .take(crate::user::flow::USER_ID_CHARS_MAX)
             .collect(),
+        expires_ms: tries::expiry(challenge.as_ref()),
         card_url: card_url(challenge),
         accepted: None,
     };
@@ -159,7 +168,14 @@ pub(super) async fn submit(v: &Visit, flow: &Flow, pending: &PendingActivation) 
         return Ok(v.redirect(&flow.url()));
     }
     let accepted = match &pending.accepted {
-        None => check_code(v, pending).await?,
+        None => match check_code(v, pending).await {
+            Ok(accepted) => accepted,
+            Err(failure) => {
+                let text = UserTexts::get(v.language()).activation_wrong;
+                let reply = tries::end_if_last(v, flow, flow.step.clone(), failure);
+                return reply.map_err(|failure| failure.beside(REJECTED, "activation_code", text));
+            }
+        },
         Some(accepted) if question == Question::Channel => AcceptedCode {
             channel: Some(chosen_channel(v).into()),
             ..accepted.clone()
@@ -182,9 +198,7 @@ async fn check_code(v: &Visit, pending: &PendingActivation) -> Result<AcceptedCo
         check_code_only: true,
         ..Default::default()
     };
-    let text = UserTexts::get(v.language()).activation_wrong;
-    let needs = v.call(request).await;
-    let needs = needs.map_err(|failure| failure.beside(REJECTED, "activation_code", text))?;
+    let needs = v.call(request).await?;
     Ok(AcceptedCode {
         code,
         proof: match needs.second_proof() {
@@ -262,7 +276,7 @@ async fn begin(
     let by_mail = request.channel() == Channel::Email;
     let begun = match v.call(request).await {
         // The mailed code is still good, so return to the choice of an authenticator.
-        Err(failure) if failure.is(ErrorReason::PhishingResistantRequired) => {
+        Err(failure) if WRONG_CHOICES.iter().any(|reason| failure.is(*reason)) => {
             let accepted = Some(AcceptedCode {
                 channel: None,
                 ..accepted.clone()
@@ -274,7 +288,8 @@ async fn begin(
             flow.advance(v, FlowStage::Activation(pending))?;
             return Ok(v.failed(&flow.url(), &failure, None));
         }
-        begun => begun?,
+        Err(failure) => return tries::end_if_last(v, flow, flow.step.clone(), failure),
+        Ok(begun) => begun,
     };
     let goal = match begun.set_up() {
         SetUp::Password => SetupGoal::Password,

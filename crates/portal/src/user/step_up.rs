@@ -13,6 +13,7 @@ use super::flow::{
     AuthenticatorChange, Flow, FlowStage, Operation, PendingChange, PendingStepUp,
     required_card_url,
 };
+use super::tries;
 use crate::batch::codes::{self, IssuedCodes};
 use crate::batch::suspension::SuspensionNote;
 use crate::batch::{self, Shown};
@@ -159,7 +160,10 @@ pub(super) async fn verify(
         factor: Some(factor),
         ..Default::default()
     };
-    let verified = v.call_as(&login.token, request).await?;
+    let verified = match v.call_as(&login.token, request).await {
+        Ok(verified) => verified,
+        Err(failure) => return tries::end_if_last(v, flow, flow.step.clone(), failure),
+    };
     let outcome = match &pending.operation {
         Operation::Authenticators(wanted) if verified.password_waived => {
             let reply = change::carry_out(v, flow, &login, wanted, Default::default()).await;

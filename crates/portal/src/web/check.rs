@@ -2,6 +2,7 @@
 
 use super::failure::Failure;
 use super::fields::{self, FieldError, FieldErrors};
+use super::layout::Tone;
 use super::visit::Visit;
 
 /// The errors of the last submission, as the macros of `forms.html` read them.
@@ -18,6 +19,11 @@ impl Visit {
 
     pub(crate) fn has_field_errors(&self) -> bool {
         !self.field_errors().is_empty()
+    }
+
+    /// Whether the page follows a refusal.
+    pub(crate) fn was_refused(&self) -> bool {
+        self.notice().is_some_and(|notice| notice.tone == Tone::Bad)
     }
 
     pub(crate) fn has_first_error(&self, name: &str) -> bool {

@@ -212,12 +212,15 @@ async fn report(visit: &Visit, failure: &Failure) -> Response {
 
 async fn error_page(visit: &Visit, status: StatusCode, title: &str, notice: &Notice) -> Response {
     let temporary = status == StatusCode::SERVICE_UNAVAILABLE;
+    // The start page would lose a client's request, which is in this page's URL.
+    let path = visit.path_and_query().0;
+    let is_for_client = path == AUTHORIZE_PATH || path.ends_with(RESUME_PATH);
     let body = ErrorPage {
         c: visit.common(),
         title,
         text: &notice.text,
         reference: &notice.reference,
-        retry: temporary.then(|| visit.url_without_language()),
+        retry: (temporary || is_for_client).then(|| visit.url_without_language()),
         home: &visit.landing_url(),
     };
     let mut response = (status, visit.page(title, Width::Narrow, &body).await).into_response();

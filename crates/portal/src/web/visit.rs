@@ -379,6 +379,13 @@ impl Visit {
         format::url(self.home(), &[("next", &self.destination())])
     }
 
+    /// The page on which the person who is logged in resets a forgotten password.
+    pub(crate) fn forgot_url(&self) -> String {
+        let account = self.login_cookie().map_or("", |cookie| &cookie.account);
+        let path = format!("{}/forgot", self.base());
+        format::url(&path, &[("user", format::last_segment(account))])
+    }
+
     fn deadline(&self) -> Deadline {
         self.0.page_deadline.unwrap_or_else(Deadline::for_write)
     }

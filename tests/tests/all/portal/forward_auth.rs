@@ -134,6 +134,7 @@ async fn forward_auth_follows_single_sign_on_and_explains_each_denial() {
     let page = refusal_page(&browser, 403).await;
     assert_eq!(page.status, 403);
     page.assert_has("You need a role in this application");
+    assert!(super::refusals::walker::main_action(&page).contains("Log in as somebody else"));
     let account = browser.get("/account").await;
     assert_eq!((account.url.as_str(), account.status), ("/account", 200));
     assert!(!account.body.contains(APPLICATION), "{account:#?}");

@@ -10,6 +10,8 @@ mod languages;
 mod lists;
 mod new_user;
 mod openid;
+mod password_policy;
+mod refusals;
 mod requests;
 mod robustness;
 mod routine;

@@ -151,7 +151,8 @@ async fn a_wrong_password_and_an_unknown_user_get_the_same_message() {
             .matches("The user ID, password or code is not correct");
         assert_eq!(errors.count(), 1, "{page:#?}");
         assert!(!browser.has_cookie("method"));
-        assert_eq!(page.url, form.url);
+        page.assert_has(&format!("name=\"user_id\" value=\"{user_id}\""));
+        page.assert_has("name=\"password\"");
     }
     site.end().await;
 }

@@ -222,9 +222,10 @@ async fn without_scripts_a_recovery_code_adds_an_app_once_and_keeps_the_ticked_m
 async fn checking_a_code_reveals_no_account_and_five_wrong_tries_use_the_code_up() {
     let site = Box::pin(Site::pair()).await;
     let browser = site.browser();
-    let (mut form, mailed) = request_code(&site, &browser, "/setup", &WONG).await;
-    for _ in 0..5 {
-        form = enter_code(&browser, &form, "AAAAA-AAAAA").await;
+    let (form, mailed) = request_code(&site, &browser, "/setup", &WONG).await;
+    // The cluster counts the tries, whatever the browser's cookie says.
+    for last in 'A'..='E' {
+        enter_code(&browser.snapshot(), &form, &format!("AAAAA-AAAA{last}")).await;
     }
     let form = enter_code(&browser, &form, &mailed).await;
     form.assert_error("activation_code", "start again");

@@ -15,6 +15,20 @@ use crate::user::flow::{
 };
 use crate::web::{FormCheck, Login, Reply, Visit, Width};
 
+/// The refusals of the change itself, which no password corrects.
+const IMPOSSIBLE: [ErrorReason; 10] = [
+    ErrorReason::AuthenticatorExists,
+    ErrorReason::AuthenticatorLimit,
+    ErrorReason::LastAuthenticator,
+    ErrorReason::EmailJustChanged,
+    ErrorReason::NoEmail,
+    ErrorReason::PasskeysOff,
+    ErrorReason::PasskeyOnBranch,
+    ErrorReason::PhishingResistantRequired,
+    ErrorReason::RecoveryCodesOff,
+    ErrorReason::RecoveryOnBranch,
+];
+
 #[derive(Template)]
 #[template(path = "user/authorise.html")]
 struct AuthorisePage<'a> {
@@ -59,6 +73,11 @@ pub(in crate::user) async fn submit(v: &Visit, flow: &Flow, pending: &PendingCha
     form.finish()?;
     let proofs = (password, half.unwrap_or_default());
     let reply = carry_out(v, flow, &login, &pending.change, proofs).await;
+    if let Err(failure) = &reply
+        && IMPOSSIBLE.iter().any(|reason| failure.is(*reason))
+    {
+        return Ok(flow.abort(v, failure, None));
+    }
     let (t, p) = (
         UserTexts::get(v.language()),
         AuthenticatorTexts::get(v.language()),

@@ -15,6 +15,7 @@ use crate::user::REJECTED;
 use crate::user::account::{new_password, password_rules};
 use crate::user::flow::{Flow, FlowStage, PendingProof, PendingReset, card_url};
 use crate::user::login::{beside_typed_name, entry_url, typed_name, url_after_setup};
+use crate::user::tries;
 use crate::web::{Failure, FormCheck, Reply, Visit, Width, format};
 
 /// Typed text is cut to this length, so that the flow fits in its cookie.
@@ -52,13 +53,20 @@ struct PasswordPage<'a> {
     restart: String,
 }
 
+/// `refuses_code` is set once the cluster has refused this person's app as too weak.
+async fn features(v: &Visit, refuses_code: bool) -> Features {
+    let mut can = Features::read(v).await;
+    can.refuses_codes |= refuses_code;
+    can
+}
+
 pub(in crate::user) async fn show(v: Visit) -> Reply {
     let setup = entry_url(&v, "setup", v.query("option"), v.query("user"));
     let page = StartPage {
         v: &v,
         t: UserTexts::get(v.language()),
         p: AuthenticatorTexts::get(v.language()),
-        can: Features::read(&v).await,
+        can: features(&v, !v.query("needs").is_empty()).await,
         challenge_path: passkey::CHALLENGE_PATH,
         setup: format::url(&setup, &[("next", &v.destination())]),
     };
@@ -66,7 +74,14 @@ pub(in crate::user) async fn show(v: Visit) -> Reply {
 }
 
 pub(in crate::user) async fn start(v: Visit) -> Reply {
-    let restart = |user_id: &str| entry_url(&v, "forgot", v.query("option"), user_id);
+    let refuses_code = !v.query("needs").is_empty();
+    let restart = |user_id: &str| {
+        let url = entry_url(&v, "forgot", v.query("option"), user_id);
+        format::url(
+            &url,
+            &[("needs", if refuses_code { "passkey" } else { "" })],
+        )
+    };
     if passkey::is_submitted(&v) {
         let p = AuthenticatorTexts::get(v.language());
         return match begin(&v, ("", ""), Proof::Passkey(passkey::assertion(&v)?)).await {
@@ -89,6 +104,7 @@ pub(in crate::user) async fn start(v: Visit) -> Reply {
     form.finish()?;
     let requested = v.call(request).await;
     let requested = requested.map_err(|failure| beside_typed_name(&v, failure))?;
+    let expires_ms = tries::expiry(requested.card_challenge.as_ref());
     let challenge = requested.card_challenge.unwrap_or_default();
     let pending = PendingProof {
         user_id: challenge
@@ -96,6 +112,8 @@ pub(in crate::user) async fn start(v: Visit) -> Reply {
             .chars()
             .take(crate::user::flow::USER_ID_CHARS_MAX)
             .collect(),
+        expires_ms,
+        refuses_code,
         card_url: card_url(Some(challenge)),
         code: String::new(),
     };
@@ -133,7 +151,7 @@ pub(in crate::user) async fn show_proof(v: &Visit, flow: &Flow, pending: &Pendin
         v,
         t: UserTexts::get(v.language()),
         p: AuthenticatorTexts::get(v.language()),
-        can: Features::read(v).await,
+        can: features(v, pending.refuses_code).await,
         pending,
         restart: flow.restart_url(),
     };
@@ -174,22 +192,25 @@ async fn prove(v: &Visit, flow: &Flow, pending: &PendingProof, proof: Proof) -> 
     // These follow a right proof, which is then used up.
     let final_reasons = [
         ErrorReason::PasswordResetRefused,
-        ErrorReason::PhishingResistantRequired,
         ErrorReason::MethodOff,
         ErrorReason::NotEnrolled,
     ];
     match begin(v, (&pending.user_id, &pending.code), proof).await {
         Ok(reset) => flow.advance(v, FlowStage::ResetPassword(reset)),
+        Err(failure) if failure.is(ErrorReason::PhishingResistantRequired) => {
+            flow.finish(v);
+            let page = format::url(&flow.restart_url(), &[("needs", "passkey")]);
+            Ok(v.failed(&page, &failure, None))
+        }
         Err(failure) if failure.ends_flow() || final_reasons.iter().any(|one| failure.is(*one)) => {
             Ok(flow.abort(v, &failure, None))
         }
         Err(failure) => {
             let text = AuthenticatorTexts::get(v.language()).reset_rejected;
-            Ok(v.failed(
-                &flow.url(),
-                &failure.beside(REJECTED, "activation_code", text),
-                None,
-            ))
+            tries::end_if_last(v, flow, flow.step.clone(), failure).or_else(|failure| {
+                let failure = failure.beside(REJECTED, "activation_code", text);
+                Ok(v.failed(&flow.url(), &failure, None))
+            })
         }
     }
 }

@@ -9,7 +9,8 @@ use tokio::net::TcpStream;
 use super::relying_party::{
     DISCOVERY, SILENT, TOKEN, USERINFO, assert_error, basic_header, bearer_header, body,
 };
-use super::{Provider, jwt};
+use super::{Provider, jwt, password_form};
+use crate::portal::refusals::walker::{attribute, main_action};
 
 const CROSS_SITE: &str = "origin: https://app.invalid\r\nsec-fetch-site: cross-site\r\n";
 
@@ -29,9 +30,35 @@ async fn provider_avoids_the_mistakes_of_other_providers() {
             scripts_of_other_origins_can_call_userinfo,
             cross_site_check_does_not_block_the_token_endpoint,
             logout_token_has_a_sid,
+            login_survives_a_wrong_password,
+            rejected_confirmation_keeps_the_request,
         ]
     );
     provider.end().await;
+}
+
+async fn login_survives_a_wrong_password(p: &Provider) {
+    let browser = p.site.browser();
+    let form = password_form(&browser, p.app.authorize(&browser, &[]).await).await;
+    let fields = [("user_id", WONG.id), ("password", "a slip")];
+    let form = browser.submit(&form, &fields).await;
+    let refused = Box::pin(p.site.finish_login(&browser, &form, &WONG)).await;
+    refused.assert_has("The my-app");
+    assert!(main_action(&refused).contains("name=\"password\""));
+    let redirect = p.log_in(&browser, refused, &WONG).await;
+    p.app.finish(&redirect).await;
+}
+
+async fn rejected_confirmation_keeps_the_request(p: &Provider) {
+    let browser = p.site.browser();
+    let first = p.app.authorize(&browser, &[]).await;
+    let query = first.url.split_once('?').unwrap().1.as_bytes();
+    let mut pairs = url::form_urlencoded::parse(query);
+    let resume = pairs.find(|(name, _)| name == "next").unwrap().1;
+    let error = p.browser.post(&resume, "").await;
+    assert_eq!(error.status, 403);
+    let again = attribute(main_action(&error), "href").unwrap();
+    p.app.finish(&p.browser.get(&again).await).await;
 }
 
 async fn id_token_has_the_name_and_the_address(p: &Provider) {
