@@ -3,6 +3,8 @@
 use super::{DAYS_MAX, Holidays, days_between, days_from, observance, problem_at, shortened};
 use domain::schedule::calendar::{Day, Problem, Weekday};
 
+/// The year of `Wednesday, 30th of September, 2027` starts within this many characters.
+const DATE_CHARACTERS_MAX: usize = 32;
 /// Signs between the two ends of a range. Each comes before its own prefixes.
 const RANGE_SIGNS: [&str; 18] = [
     "...", "..", "…", "->", "→", "--", "-", "‐", "‑", "–", "—", "−", "－", "~", "～", "〜", "至",
@@ -67,7 +69,8 @@ impl<'a> Entry<'a> {
             check_range(first, last)?;
             ranges.push((first, last));
             rest = skip_list_signs(after);
-            if date(rest)?.is_none() {
+            // A name such as `4 July 2028` repeats its own date.
+            if date(rest)?.is_none_or(|(next, _)| next == last) {
                 let name = checked_name(rest, last)?;
                 return Ok(Self { ranges, name });
             }
@@ -137,7 +140,7 @@ impl<'a> Entry<'a> {
 
 fn not_a_date(text: &str) -> String {
     let word = shortened(text.split_whitespace().next().unwrap_or_default());
-    format!("\"{word}\" is not a date: write it as 2023-06-12")
+    format!("\"{word}\" is not a date: write it as 2023-06-12 or 12 Jun 2023")
 }
 
 /// Splits off the leading digits.
@@ -159,17 +162,36 @@ fn month_and_day(text: &str) -> Option<(i8, i8, &str)> {
     Some((month, day, rest.strip_prefix('日').unwrap_or(rest)))
 }
 
-/// Splits off a date that starts with its year. Other orders are ambiguous.
+/// Splits off a date that ends with its year, if that has only one meaning.
+fn date_before_year(text: &str) -> Option<(Day, &str)> {
+    let starts = text
+        .char_indices()
+        .map(|(at, _)| at)
+        .take(DATE_CHARACTERS_MAX);
+    let end = starts
+        .filter_map(|at| Some((at, digits(text.get(at..)?).0)))
+        .find_map(|(at, year)| (year.len() == 4).then_some(at + 4))?;
+    let (date, rest) = text.split_at_checked(end)?;
+    let is_whole = !rest.starts_with(|c: char| c.is_ascii_alphanumeric());
+    Some((Day(typed_text::date(date).ok().filter(|_| is_whole)?), rest))
+}
+
+/// Splits off a date, unless its day and month could be confused.
 fn date(text: &str) -> Result<Option<(Day, &str)>, String> {
     let (year, rest) = digits(text);
     let rest = rest.strip_prefix(['-', '/', '.', '年']);
-    let Some((month, day, rest)) = rest.filter(|_| year.len() == 4).and_then(month_and_day) else {
+    let (day, rest) = if let Some((month, day, rest)) =
+        rest.filter(|_| year.len() == 4).and_then(month_and_day)
+    {
+        let year: Option<i16> = year.parse().ok();
+        let day = year.and_then(|year| Day::new(year, month, day));
+        let day = day.filter(|_| !rest.starts_with(|c: char| c.is_ascii_alphanumeric()));
+        (day.ok_or_else(|| not_a_date(text))?, rest)
+    } else if let Some(found) = date_before_year(text).filter(|_| year.len() <= 2) {
+        found
+    } else {
         return Ok(None);
     };
-    let year: Option<i16> = year.parse().ok();
-    let day = year.and_then(|year| Day::new(year, month, day));
-    let day = day.filter(|_| !rest.starts_with(|c: char| c.is_ascii_alphanumeric()));
-    let day = day.ok_or_else(|| not_a_date(text))?;
     if !YEARS.contains(&day.year()) {
         return Err(format!("the year of {day} cannot be right"));
     }

@@ -40,6 +40,8 @@ fn ranges_and_lists_load_every_day_with_its_name() {
         "2028-01-26 to 01-28 Lunar New Year",
         "2028/1/26~2028/1/28 Lunar New Year",
         "2028年1月26日至28日 Lunar New Year",
+        "26 Jan 2028 to 28 January 2028, Lunar New Year",
+        "January 26, 2028 (Wed) - 28/01/2028 Lunar New Year",
         "2028-01-26 (Wed) to 2028-01-28 (Friday) Lunar New Year",
         "2028-01-26 2028-01-27 2028-01-28 Lunar New Year",
         "2028-01-26, 2028-01-27 and 2028-01-28 Lunar New Year",
@@ -74,6 +76,7 @@ fn line_that_cannot_be_read_in_full_is_refused() {
         ("2028-01-26 (Thu)", "is a Wednesday"),
         ("2208-01-26", "year"),
         ("01/02/2028", "not a date"),
+        ("26-28 Jan 2028", "not a date"),
         ("2028-01-26..28\n2028-01-27", "named twice"),
     ] {
         assert_refused(line, cause);

@@ -93,6 +93,13 @@ fn expiry_becomes_the_last_whole_day_in_the_clusters_zone() {
             "2027-06-28",
         ),
         ("leaving_date", "2027-06-30", NY, "2027-06-30"),
+        ("leaving_date", "30 Jun 2027", NY, "2027-06-30"),
+        (
+            "AccountExpirationDate",
+            "1 July 2027 12:00:00 AM",
+            NY,
+            "2027-06-30",
+        ),
         (
             "accountExpires,AccountExpirationDate",
             "134588448000000000,7/1/2027 12:00:00 AM",

@@ -8,6 +8,7 @@ use domain::schedule::calendar::{Day, Zone};
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::Offset;
+use typed_text::DateError;
 
 /// A FILETIME counts ticks of 100 ns from the year 1601.
 const TICKS_PER_SECOND: i64 = 10_000_000;
@@ -19,7 +20,7 @@ const NEVER_YEAR: i16 = 9999;
 /// A later year in a written date belongs to another calendar, such as Thailand's.
 const YEAR_MAX: i16 = 2200;
 const TIME_FORMATS: [&str; 4] = ["%I:%M:%S %p", "%I:%M %p", "%H:%M:%S", "%H:%M"];
-const UNKNOWN: &str = "is not a date; write it as 2027-06-30";
+const UNKNOWN: &str = "is not a date; write it as 2027-06-30 or 30 Jun 2027";
 const ROUNDED: &str = "is a number that a spreadsheet has rounded; export the file again, and \
                        import it without saving it in a spreadsheet";
 
@@ -108,9 +109,16 @@ impl Expiry {
     }
 }
 
-/// Parses a date as PowerShell writes it in the exporter's locale, and returns its valid readings.
+/// Parses a date as a person or the exporter's locale writes it, and returns its valid readings.
 fn parse_regional(text: &str) -> Option<(Vec<Date>, Time)> {
-    let (date, time) = text.split_once(' ').unwrap_or((text, "0:00"));
+    // The time starts with the word that has the first colon, or with a Chinese half of the day.
+    let before_time = text
+        .find(['上', '下', ':'])
+        .and_then(|at| text.get(..at)?.rfind(' '));
+    let (date, time) = before_time
+        .and_then(|at| text.split_at_checked(at))
+        .unwrap_or((text, "0:00"));
+    let time = time.trim_start();
     let time = match (time.strip_prefix("上午"), time.strip_prefix("下午")) {
         (Some(time), _) => format!("{time} AM"),
         (_, Some(time)) => format!("{time} PM"),
@@ -118,18 +126,9 @@ fn parse_regional(text: &str) -> Option<(Vec<Date>, Time)> {
     };
     let mut formats = TIME_FORMATS.into_iter();
     let time = formats.find_map(|format| Time::strptime(format, time.trim()).ok())?;
-    let read = |year: &str, month: &str, day: &str| {
-        let year = year.parse().ok().filter(|_| year.len() == 4)?;
-        Date::new(year, month.parse().ok()?, day.parse().ok()?).ok()
-    };
-    let parts: Vec<&str> = date.split(['/', '.', '-']).collect();
-    let &[first, second, third] = parts.as_slice() else {
-        return None;
-    };
-    let readings = [
-        read(first, second, third),
-        read(third, first, second),
-        read(third, second, first),
-    ];
-    Some((readings.into_iter().flatten().collect(), time))
+    match typed_text::date(date) {
+        Ok(date) => Some((vec![date], time)),
+        Err(DateError::Ambiguous(one, other)) => Some((vec![one, other], time)),
+        Err(DateError::Unreadable) => None,
+    }
 }

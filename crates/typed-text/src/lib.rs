@@ -1,10 +1,14 @@
-//! Normalises ids, codes and names that were typed or pasted.
+//! Normalises ids, codes, names and dates that were typed or pasted.
 //!
 //! Passwords are not trimmed or cleaned here, because all their characters are significant. See
 //! `credential::secret::Password`.
 
+mod date;
+
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
+
+pub use date::{DateError, date};
 
 /// The digit zero in the Arabic-Indic, Persian, Devanagari, Bengali, Thai and Myanmar scripts.
 /// Phone keyboards produce these digits, and NFKC does not convert them to ASCII.

@@ -53,7 +53,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "toolkit",
         ],
     ),
-    ("holidays", &["domain"]),
+    ("holidays", &["domain", "typed-text"]),
     ("proto", &["boxed"]),
     ("paxos-rules", &[]),
     ("failover-rules", &["domain"]),
@@ -71,6 +71,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "portal",
         &[
             "client",
+            "typed-text",
             "listen",
             "proto",
             "reachability",

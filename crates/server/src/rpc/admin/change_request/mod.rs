@@ -258,25 +258,18 @@ fn read_leaving_date(text: &str) -> Result<Option<Day>, Refusal> {
         .transpose()
 }
 
-/// Reads a date that starts with its year. In any other order, day and month could be confused.
+/// Reads a date in any form that has only one meaning.
 fn read_day(text: &str, field: &'static str) -> Result<Day, Refusal> {
-    let parts: Vec<_> = text.trim().split(['-', '/']).collect();
-    let parse = || {
-        let [year, month, day] = parts.as_slice() else {
-            return None;
-        };
-        let year: i16 = year
-            .parse()
-            .ok()
-            .filter(|year| (2000..2200).contains(year))?;
-        Day::new(year, month.parse().ok()?, day.parse().ok()?)
+    let should_be = match typed_text::date(text) {
+        Ok(date) if (2000..2200).contains(&date.year()) => return Ok(Day(date)),
+        Err(typed_text::DateError::Ambiguous(one, other)) => {
+            format!("written as {one} or as {other}, because it could mean either")
+        }
+        Ok(_) | Err(typed_text::DateError::Unreadable) => {
+            "a date from 2000 to 2199, such as 2027-06-30 or 30 Jun 2027".to_owned()
+        }
     };
-    parse().ok_or_else(|| {
-        Refusal::malformed(
-            Field::Other(field),
-            "a date from 2000 to 2199, such as 2027-06-30",
-        )
-    })
+    Err(Refusal::malformed(Field::Other(field), &should_be))
 }
 
 fn read_email(address: &str) -> Result<String, Refusal> {
