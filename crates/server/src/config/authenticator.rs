@@ -51,8 +51,8 @@ impl AuthenticatorIssuer {
         }
     }
 
-    /// Builds the URI that adds a TOTP key to an authenticator app. On a branch, the label marks
-    /// the key as temporary.
+    /// Builds the URI that adds a TOTP key to an authenticator app. Its label is `known_name`, or the
+    /// user id if a label cannot hold that name. On a branch, the label marks the key as temporary.
     ///
     /// # Errors
     /// If the label is invalid. This cannot happen with a valid issuer, user id and session id.
@@ -60,13 +60,20 @@ impl AuthenticatorIssuer {
         &self,
         seed: &Seed,
         account: &AccountId,
+        known_name: Option<&str>,
         line: &LineId,
     ) -> Result<Zeroizing<String>, totp::Error> {
-        let name = match line {
-            LineId::Main => account.to_string(),
-            LineId::Branch { session, .. } => format!("{account} (temporary {session})"),
+        let labelled = |name: &str| {
+            let label = match line {
+                LineId::Main => name.to_owned(),
+                LineId::Branch { session, .. } => format!("{name} (temporary {session})"),
+            };
+            totp::uri(seed, Parameters::default(), &self.0, &label)
         };
-        totp::uri(seed, Parameters::default(), &self.0, &name)
+        known_name
+            .and_then(|name| labelled(name).ok())
+            .filter(|uri| uri.len() <= credential::otp::qr::CONTENT_BYTES_MAX)
+            .map_or_else(|| labelled(account.as_str()), Ok)
     }
 }
 
@@ -87,8 +94,19 @@ mod tests {
             genesis: domain::Digest([0; 32]),
         };
         let seed = Seed::random(&SeededEntropy::new(1));
-        let uri = issuer.uri(&seed, &id.parse().unwrap(), &branch).unwrap();
-        assert!(credential::otp::qr::svg(&uri).is_ok());
+        // These login names are too long for a label or a QR code, or have the label's separator.
+        for name in [
+            None,
+            Some(&*"é".repeat(64)),
+            Some(&*"x".repeat(128)),
+            Some("a:b"),
+        ] {
+            let uri = issuer
+                .uri(&seed, &id.parse().unwrap(), name, &branch)
+                .unwrap();
+            assert!(uri.contains(&format!(":{id}%20")), "{name:?}");
+            assert!(credential::otp::qr::svg(&uri).is_ok());
+        }
     }
 
     #[test]

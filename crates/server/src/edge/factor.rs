@@ -488,17 +488,18 @@ pub struct Enrolment {
     pub code: Option<Code>,
 }
 
-/// Generates a new OTP channel. `account` may be the placeholder for an unknown user id.
+/// Generates a new OTP channel. `owner` is `None` for an unknown user id.
 ///
 /// # Errors
 /// If encryption fails, or the authenticator URI or QR code cannot be built.
 pub fn enrol(
     edge: &Edge,
     line: &LineId,
-    account: &AccountId,
+    owner: Option<&Account>,
     procedure: ProcedureId,
     kind: ChannelKind,
 ) -> Result<Enrolment, Refusal> {
+    let account = &binding_id(owner);
     match kind {
         ChannelKind::Authenticator => {
             let secret = Seed::random(edge.entropy());
@@ -506,7 +507,7 @@ pub fn enrol(
                 .parts()
                 .authenticator_issuer
                 .or_institution(&edge.node().main().state().policy().institution().name)
-                .uri(&secret, account, line)
+                .uri(&secret, account, owner.map(Account::known_name), line)
                 .map_err(Refusal::internal)?;
             let svg = qr::svg(&uri).map_err(Refusal::internal)?;
             Ok(Enrolment {

@@ -146,9 +146,9 @@ pub(crate) fn creation(
             name => name.to_owned(),
         },
         user_handle: user_handle(procedure).to_vec(),
-        user_name: account.id.to_string(),
+        user_name: account.known_name().to_owned(),
         user_display_name: match account.title.as_str() {
-            "" => account.id.to_string(),
+            "" => account.known_name().to_owned(),
             title => title.to_owned(),
         },
         algorithms: webauthn::ALGORITHMS.to_vec(),

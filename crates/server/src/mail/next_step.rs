@@ -15,6 +15,7 @@ use texts::NoticeTexts;
 /// The facts about an account that decide its owner's next step.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Recipient {
+    /// The login names and then the user id. Empty if the account has no login name.
     pub(super) login_names: Vec<String>,
     pub(super) is_administrator: bool,
     /// Whether the account or its firm is suspended, or the account is on hold or has left.
@@ -28,9 +29,18 @@ pub(super) struct Recipient {
 impl Recipient {
     pub(super) fn from_account(state: &State, account: &Account) -> Self {
         let names = [account.login_name(), account.second_login_name()];
+        let id = names
+            .iter()
+            .any(Option::is_some)
+            .then(|| account.id.as_str());
         let firm = state.firm(&account.participant);
         Self {
-            login_names: names.into_iter().flatten().map(str::to_owned).collect(),
+            login_names: names
+                .into_iter()
+                .chain([id])
+                .flatten()
+                .map(str::to_owned)
+                .collect(),
             is_administrator: account.class == Class::DelegatedAdmin,
             is_blocked: !login::may_log_in(state, account) || !firm.is_some_and(|one| one.active()),
             can_recover: remedy::can_recover(state, account),

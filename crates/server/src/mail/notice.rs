@@ -141,7 +141,9 @@ impl Notice {
             account, at, id, ..
         } = &self.notice;
         let time = super::time::readable(language, zone, *at);
-        t.body(account.as_str(), &contact, &event, &id.to_string(), &time)
+        let name = self.recipient.login_names.first();
+        let name = name.map_or(account.as_str(), String::as_str);
+        t.body(name, &contact, &event, &id.to_string(), &time)
     }
 }
 

@@ -105,7 +105,7 @@ notice-colleague-reset-password =
     Your firm's account { $person } reset its own forgotten password.
     If it was not that person, choose "This account was stolen" on their page, or ask support to do so.
 notice-initiated = Two-factor authentication was set up for your account. If a code confirmed the set-up, it cannot be used to log in: use a new code.
-notice-welcome = An account was created for you. The account name above is your user ID.
+notice-welcome = An account was created for you. You log in with the account name above.
 notice-password-changed-otp =
     The password of your account was changed.
     If the old one was compromised, check your authenticators and create new recovery codes under "My account". If you did not change it, ask your administrator or support to report your account as stolen.
@@ -122,7 +122,7 @@ notice-suspended = Your account was suspended.
 notice-resumed = Your account was reactivated. You can log in again.
 notice-deleted = Your account was deleted.
 notice-credentials-imported =
-    Your account was moved here from another login service, with your password or authenticators. The account name above is your user ID.
+    Your account was moved here from another login service, with your password or authenticators. You log in with the account name above.
     The staff who moved it could have seen them, so change your password and replace your authenticator app once you can log in.
 notice-recovered =
     Your deleted account was recovered from a backup. Log in as before, and create new recovery codes if you had any: the old ones no longer work.
@@ -181,7 +181,7 @@ notice-discarded-address = E-mail, including codes, comes to this address again.
 
 notice-subject-moved = Your account has moved
 notice-subject-next-step = No code was sent: what to do instead
-notice-login-names = In place of the user ID, you can also type: { $names }
+notice-login-names = You can log in with any of these names: { $names }
 notice-page = Open the login page of { $name } from your firm's intranet or bookmarks, or ask your administrator for it. Our e-mails never hold a link.
 notice-page-unnamed = The login page appears when you open one of this service's applications, from your firm's intranet or bookmarks. Your administrator can show you. Our e-mails never hold a link.
 notice-page-for-administrators = You are an administrator, so first choose "Login for delegated administrators" on the login page.

@@ -90,7 +90,7 @@ notice-colleague-reset-password =
     貴公司的帳戶 { $person } 已自行重設忘記的密碼。
     如非其本人所為，請在該用戶的頁面選擇「此帳戶被盜用」，或請支援人員代為處理。
 notice-initiated = 你的帳戶已設定雙重身份驗證。如你以驗證碼確認設定，該驗證碼不能用作登入，請使用新的驗證碼。
-notice-welcome = 我們已為你開立帳戶，上述帳戶名稱即你的用戶識別碼。
+notice-welcome = 我們已為你開立帳戶，請以上述帳戶名稱登入。
 notice-password-changed-otp =
     你的帳戶密碼已更改。
     如原有密碼已外洩，請於「我的帳戶」檢查你的驗證器並建立新的復原碼。如非你本人更改，請要求管理員或支援人員報告帳戶被盜用。
@@ -107,7 +107,7 @@ notice-suspended = 你的帳戶已被暫停使用。
 notice-resumed = 你的帳戶已恢復使用。
 notice-deleted = 你的帳戶已被刪除。
 notice-credentials-imported =
-    你的帳戶已連同密碼或驗證器從另一登入服務遷移至此，上述帳戶名稱即你的用戶識別碼。
+    你的帳戶已連同密碼或驗證器從另一登入服務遷移至此，請以上述帳戶名稱登入。
     負責遷移的人員有可能看過這些資料，請在能夠登入後盡快更改密碼及更換驗證器應用程式。
 notice-recovered =
     你已被刪除的帳戶已從備份復原。請照常登入；舊的復原碼已失效，如曾建立，請重新建立。
@@ -166,7 +166,7 @@ notice-discarded-address = 電郵（包括驗證碼）會再次寄至此地址�
 
 notice-subject-moved = 帳戶遷移通知
 notice-subject-next-step = 未有寄出驗證碼：請改按以下步驟處理
-notice-login-names = 你亦可輸入以下登入名稱，以代替用戶識別碼：{ $names }
+notice-login-names = 你可使用以下任何一個名稱登入：{ $names }
 notice-page = 請經貴公司的內聯網或書籤開啟{ $name }的登入頁面，或向管理員查詢。我們的電郵絕不會載有連結。
 notice-page-unnamed = 經貴公司的內聯網或書籤開啟本服務的應用程式，便會看到登入頁面；你亦可向管理員查詢。我們的電郵絕不會載有連結。
 notice-page-for-administrators = 由於你是管理員，請先在登入頁面選擇「獲授權管理員登入」。

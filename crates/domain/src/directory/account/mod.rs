@@ -331,6 +331,14 @@ impl Account {
         Some(self.transfer.as_ref()?.second_name.as_ref()?.as_str())
     }
 
+    /// Returns the name by which the person knows the account: its login name as it was imported, or
+    /// else the user id.
+    #[must_use]
+    pub fn known_name(&self) -> &str {
+        let name = self.login_name().or(self.second_login_name());
+        name.unwrap_or(self.id.as_str())
+    }
+
     /// Whether the account may log in.
     #[must_use]
     pub fn active(&self) -> bool {

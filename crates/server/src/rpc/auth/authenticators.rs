@@ -105,7 +105,7 @@ async fn begin_addition(
     let typed = &body.current_password;
     let verdict = verify_password(edge, (&call, address), &person, typed, now).await?;
     let procedure = ProcedureId(edge.derive_bytes("procedure id", &key));
-    let enrolment = factor::enrol(edge, &reference.line, &account.id, procedure, kind)?;
+    let enrolment = factor::enrol(edge, &reference.line, Some(account), procedure, kind)?;
     let operation = Operation::BeginAddition {
         procedure,
         verdict,

@@ -377,7 +377,7 @@ pub(super) async fn begin_replacement(
     let lane = call.lane(address, account.id.as_str());
     let verdict = factor::verify_password(edge, &lane, current, Some(account), Method::Otp).await?;
     let procedure = ProcedureId(edge.derive_bytes("procedure id", &key));
-    let enrolment = factor::enrol(edge, &line.reference().line, &account.id, procedure, kind)?;
+    let enrolment = factor::enrol(edge, &line.reference().line, Some(account), procedure, kind)?;
     let command = Command::BeginReplacement {
         procedure,
         token: token.id,

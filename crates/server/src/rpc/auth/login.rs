@@ -581,6 +581,9 @@ fn issued_token(
         notice: edge.notice_text(issued.carry),
         initiation_required: issued.initiation_required,
         account_title: account.map(|one| one.title.clone()).unwrap_or_default(),
+        user_name: account
+            .map(|one| one.known_name().to_owned())
+            .unwrap_or_default(),
         participant_title: firm.map(|one| one.title.clone()).unwrap_or_default(),
     }
 }

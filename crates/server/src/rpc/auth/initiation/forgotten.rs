@@ -70,6 +70,7 @@ pub(in crate::rpc::auth) async fn begin(
     Ok(auth::BeginPasswordResetResponse {
         reset_token: factor::plain(&token.text()),
         user_id: account.to_string(),
+        user_name: convert::text_or_empty(state.account(&account).map(|one| one.known_name())),
         expire_time: Some(convert::time(state.expiry_in_session(ends_at))),
     })
 }

@@ -342,7 +342,7 @@ fn prepare_set_up(
 ) -> Result<PendingSetUp, Refusal> {
     let set_up = account.and_then(Account::set_up).unwrap_or(SetUp::Both);
     let own = account.and_then(|account| account.otp.as_ref());
-    let enrolment = factor::enrol(edge, &line.reference().line, binding_id, procedure, kind)?;
+    let enrolment = factor::enrol(edge, &line.reference().line, account, procedure, kind)?;
     let Some(own) = own.filter(|_| set_up == SetUp::Password) else {
         return Ok(PendingSetUp {
             procedure,

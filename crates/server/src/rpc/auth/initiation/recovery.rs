@@ -49,7 +49,8 @@ pub(in crate::rpc::auth) async fn begin(
     let binding_id = claimed.binding_id();
     let code = RecoveryCode::parse(&body.recovery_code).map(|code| code.hash(&binding_id));
     let procedure = ProcedureId(edge.derive_bytes("procedure id", &key));
-    let enrolment = factor::enrol(edge, &line.reference().line, &binding_id, procedure, kind)?;
+    let owner = claimed.account.as_ref();
+    let enrolment = factor::enrol(edge, &line.reference().line, owner, procedure, kind)?;
     let command = Command::Recover(Box::new(Recovery {
         procedure,
         subject: claimed.subject.clone(),
