@@ -217,10 +217,9 @@ impl TrailReplay {
                 (AccessTarget::Account(id), Removal::Role(role))
                     if right::is_right(&self.live, role) =>
                 {
-                    self.accounts
-                        .get_mut(id)
-                        .into_iter()
-                        .for_each(right::withdraw);
+                    if let Some(account) = self.accounts.get_mut(id) {
+                        right::withdraw(&self.live, account, role);
+                    }
                 }
                 (AccessTarget::Account(id), _) => {
                     if let Some(account) = self.accounts.get_mut(id) {

@@ -49,7 +49,7 @@ pub(super) fn repeat(
     };
     let mut events = Vec::new();
     for held in &item.held {
-        // Only the help-desk role takes this right away, and granting that takes two operators.
+        // Only a staff role takes this right away, and granting that takes two operators.
         if matches!(held, Removal::Role(role) if right::is_right(state, role)) {
             continue;
         }

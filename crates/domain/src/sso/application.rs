@@ -230,7 +230,7 @@ impl Settings {
             id.as_str() == crate::audit::help_desk::APPLICATION
                 && state.rules().has_help_desk()
                 && state.sso.application(id).is_none(),
-            format!("the id {id} is reserved for the help-desk role"),
+            format!("the id {id} is reserved for the service's own roles"),
         );
         refuse(
             self.roles.len() > DECLARED_MAX,

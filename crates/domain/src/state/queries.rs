@@ -259,7 +259,7 @@ impl State {
     }
 
     /// Iterates over the active participants that have accounts, but no active administrator. Canaries
-    /// and help-desk staff do not count, because only operators manage them.
+    /// and holders of a staff role do not count, because only operators manage them.
     pub fn firms_without_admin(&self) -> impl Iterator<Item = &ParticipantId> {
         let needs_admin = |firm: &ParticipantId| {
             let mut accounts = self.accounts_of(firm, &AccountId::first());

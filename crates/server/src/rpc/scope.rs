@@ -13,13 +13,13 @@ use crate::identity::Caller;
 pub(crate) enum AdminScope {
     /// All accounts, for operators and scripts.
     All,
-    /// The users and machines of one participant, for a delegated administrator.
+    /// The users and machines of one participant, for a delegated administrator or an auditor.
     UsersOf(ParticipantId),
 }
 
 impl AdminScope {
     /// Derives the scope from the caller's certificate. For a front end, uses the logged-in
-    /// person's token.
+    /// person's token. An auditor has a scope only in methods that do not write.
     ///
     /// # Errors
     /// `TokenExpired` or `NOT_ALLOWED`.
@@ -29,9 +29,13 @@ impl AdminScope {
             Caller::Operator(_) | Caller::Script(_) => Ok(Self::All),
             Caller::FrontEnd(..) => {
                 let token = call.live_token(state, now)?;
-                match help_desk::administers(state, token) {
-                    true => Ok(Self::UsersOf(token.participant.clone())),
-                    false => Err(Refusal::rejected(Rejection::NotAllowed, now)),
+                let only_reads = |one| help_desk::right::only_reads(state, one);
+                if help_desk::administers(state, token)
+                    || (!call.rpc.writes && state.account(&token.account).is_some_and(only_reads))
+                {
+                    Ok(Self::UsersOf(token.participant.clone()))
+                } else {
+                    Err(Refusal::rejected(Rejection::NotAllowed, now))
                 }
             }
             Caller::BackEnd(_) | Caller::Node(_) => {

@@ -245,6 +245,8 @@ behaviours! {
         merges_early_items,
         /// A removal stays a fact about its person, so that no import, recovery or new password undoes it.
         keeps_lasting_removals,
+        /// The auditor's role exists, and ends the right to administer.
+        has_auditors,
         /// A registration keeps the caller's restrictions, unless its signed terms lift them.
         keeps_caller_restrictions,
         /// A caller's retirement ends the approvals of its registration that were given before.

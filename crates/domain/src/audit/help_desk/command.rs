@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Cause, LoginTag, diagnose, role_of};
+use super::{Cause, LoginTag, StaffRole, diagnose, right, role_of};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
@@ -48,10 +48,10 @@ impl Reader {
         let account = account.filter(|one| one.class == Class::DelegatedAdmin);
         let account = account.ok_or(Rejection::NotAllowed)?;
         let firm = match role_of(state, account) {
-            Some(role) if hold::blocks_role(state, account, role) => {
-                return Err(Rejection::NotAllowed);
-            }
-            Some(_) => None,
+            Some((StaffRole::HelpDesk, role)) if !hold::blocks_role(state, account, role) => None,
+            Some(_) => return Err(Rejection::NotAllowed),
+            // A look-up can confirm a password, and then mails its owner, so it is more than a read.
+            None if right::only_reads(state, account) => return Err(Rejection::NotAllowed),
             None => Some(account.participant.clone()),
         };
         let counter = state.short_lived.mailed.get(&account.id, now);

@@ -29,9 +29,53 @@ use crate::primitives::id::ApplicationId;
 use crate::sso::role::Role;
 use crate::state::State;
 
-/// The application id of the service's own role, `tidemark/help-desk`.
+/// The application id of the service's own roles.
 pub const APPLICATION: &str = "tidemark";
-const ROLE_NAME: &str = "help-desk";
+
+/// One of the service's own roles. Its holder has an administrator's account, so that only operators
+/// manage it, but does not administer. An account has at most one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StaffRole {
+    /// `tidemark/help-desk`: looks up the logins of every firm.
+    HelpDesk,
+    /// `tidemark/auditor`: reads its own firm's lists, audit and reports.
+    Auditor,
+}
+
+impl StaffRole {
+    const ALL: [Self; 2] = [Self::HelpDesk, Self::Auditor];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::HelpDesk => "help-desk",
+            Self::Auditor => "auditor",
+        }
+    }
+
+    /// Recognises `tidemark/NAME`, whether or not a cluster has that role yet.
+    #[must_use]
+    pub fn from_text(role: &str) -> Option<Self> {
+        let name = role.strip_prefix(APPLICATION)?.strip_prefix('/')?;
+        Self::ALL.into_iter().find(|one| one.name() == name)
+    }
+
+    fn from_role(state: &State, role: &Role) -> Option<Self> {
+        let is_own = role.application.as_str() == APPLICATION;
+        let mut all = Self::ALL.into_iter();
+        all.find(|one| is_own && one.name() == role.name.as_str() && one.exists(state))
+    }
+
+    /// An application that already had the service's id keeps its own roles.
+    fn exists(self, state: &State) -> bool {
+        let is_known = match self {
+            Self::HelpDesk => state.rules().has_help_desk(),
+            Self::Auditor => state.rules().has_auditors(),
+        };
+        is_known
+            && ApplicationId::parse(APPLICATION)
+                .is_ok_and(|id| state.sso.application(&id).is_none())
+    }
+}
 
 /// The facts of one step of a login, or of another refusal of a person's request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,22 +113,19 @@ impl LoginTag {
     }
 }
 
-/// Whether this is the help-desk role. An application that already had its id keeps its own roles.
+/// Whether this is a [`StaffRole`].
 #[must_use]
 pub fn is_role(state: &State, role: &Role) -> bool {
-    role.application.as_str() == APPLICATION
-        && role.name.as_str() == ROLE_NAME
-        && state.rules().has_help_desk()
-        && state.sso.application(&role.application).is_none()
+    StaffRole::from_role(state, role).is_some()
 }
 
-/// Returns the account's help-desk role, even if it is on hold.
-pub(crate) fn role_of<'a>(state: &State, account: &'a Account) -> Option<&'a Role> {
-    account.roles.iter().find(|role| is_role(state, role))
+/// Returns the account's staff role, even if it is on hold.
+pub(crate) fn role_of<'a>(state: &State, account: &'a Account) -> Option<(StaffRole, &'a Role)> {
+    let mut roles = account.roles.iter();
+    roles.find_map(|role| Some((StaffRole::from_role(state, role)?, role)))
 }
 
-/// Whether the token may administer its firm. Help-desk staff have administrators' accounts, so
-/// that only operators manage them, but they may only look up logins.
+/// Whether the token may administer its firm. The holder of a [`StaffRole`] may not.
 #[must_use]
 pub fn administers(state: &State, token: &Token) -> bool {
     let account = state.account(&token.account);

@@ -20,7 +20,11 @@ pub fn grant_problem(state: &State, account: &Account, role: &Role) -> Option<St
     let id = &role.application;
     let cause = match state.sso.application(id).map(|known| &known.settings) {
         None if help_desk::is_role(state, role) => match account.class {
-            Class::DelegatedAdmin => return None,
+            Class::DelegatedAdmin => {
+                let mut held = account.roles.iter();
+                let other = held.find(|one| *one != role && help_desk::is_role(state, one))?;
+                format!("it has {other}; use a second account")
+            }
             Class::User | Class::Machine => "it is only for administrators' accounts".to_owned(),
         },
         None => format!("the application {id} is not registered"),

@@ -68,6 +68,7 @@ pub(crate) fn approves_removal(state: &State, checker: &Account, act: &change::A
     let (now, by) = (state.header.clock, By::Account(checker.id.clone()));
     state.rules().exempts_removals_from_limits()
         && checker.class == Class::DelegatedAdmin
+        && !crate::audit::help_desk::right::only_reads(state, checker)
         && state.change_requests.get(id, now).is_some_and(|request| {
             request.participant == checker.participant
                 && request.removes_access()

@@ -77,7 +77,7 @@ pub(crate) fn restrict(state: &State, account: &mut Account, row: &Imported, by:
         for removal in &record.rights {
             if let Removal::Role(role) = removal {
                 if right::is_right(state, role) {
-                    right::withdraw(account);
+                    right::withdraw(state, account, role);
                     continue;
                 }
                 // Taking this role away would make its holder an administrator.

@@ -1,7 +1,9 @@
 //! Removals that a label, a name or a stale copy could hide, where the thief's histories do not reach.
 
 use domain::access::registration::CallerId;
+use domain::apply::outcome::Result;
 use domain::audit::Row;
+use domain::audit::help_desk::right;
 use domain::auth::change::Reason::{LostOrCompromised as Lost, Routine};
 use domain::auth::factor::Method;
 use domain::auth::migration::Switch;
@@ -45,7 +47,7 @@ fn is_held(world: &World, who: &str, credential: Credential) -> bool {
     hold::refusal(&world.state, account, credential).is_some()
 }
 
-fn refusal(world: &mut World, act: Act) -> domain::apply::outcome::Result {
+fn refusal(world: &mut World, act: Act) -> Result {
     let token = Some(world.card_token("AD1"));
     world.make_for(&front(), token, "AU1", (act, Lost)).1.result
 }
@@ -91,7 +93,7 @@ fn first_report_of_a_loss_after_a_routine_change_is_a_removal_and_the_second_is_
                 }
                 if reports {
                     world.apply_change_for("AU1", lost.clone(), Lost);
-                    let expected = domain::apply::outcome::Result::Rejected(again.clone());
+                    let expected = Result::Rejected(again.clone());
                     assert_eq!(refusal(world, lost.clone()), expected);
                 }
             });
@@ -260,6 +262,106 @@ fn grant_of_the_help_desk_role_is_an_item_also_in_the_trail_of_release_0_4_0_i13
             .collect();
         assert_eq!(found, ["the role tidemark/administrator was removed"]);
     }
+}
+
+fn grant(role: &str) -> Act {
+    Act::GrantRole(format!("tidemark/{role}").parse().unwrap())
+}
+
+/// Whether the account administers, and whether it reads as an auditor.
+fn powers(world: &World, who: &str) -> (bool, bool) {
+    let (state, account) = (&world.state, world.state.account(&id(who)).unwrap());
+    (
+        right::may_administer(state, account),
+        right::only_reads(state, account),
+    )
+}
+
+fn repeat_all(world: &mut World, history: domain::SessionId) {
+    let items = ledger::items(&world.state, &history, 0).map(|item| item.change.sequence);
+    let items = items.collect();
+    world.done(
+        &operator("ann"),
+        Command::Removal(removal::Command::Repeat { history, items }),
+    );
+}
+
+#[test]
+fn dropped_grant_of_a_staff_role_leaves_the_powers_of_that_role_at_most_i13() {
+    for (role, reads) in [("auditor", true), ("help-desk", false)] {
+        let mut world = World::in_session_1();
+        assert_eq!(powers(&world, "AD1"), (true, false));
+        let history = drop_changes(&mut world, |dropped| {
+            dropped.apply_change("AD1", grant(role));
+        });
+        assert_eq!(powers(&world, "AD1"), (false, reads), "{role}");
+        repeat_all(&mut world, history);
+        assert_eq!(powers(&world, "AD1"), (false, reads), "{role}");
+        let token = Some(world.card_token("AD1"));
+        assert_eq!(
+            world.suspend(&front(), token, "AU1").result,
+            Result::Rejected(Rejection::NotAllowed)
+        );
+        assert!(world.state.account(&id("AU1")).unwrap().active());
+
+        world.apply_change("AD1", grant(role));
+        let account = world.state.account(&id("AD1")).unwrap();
+        assert_eq!(hold::on_account(&world.state, account).count(), 0);
+        assert_eq!(powers(&world, "AD1"), (false, reads), "{role}");
+    }
+}
+
+#[test]
+fn auditor_who_is_imported_again_is_neither_an_administrator_nor_hotline_staff_i13() {
+    let row = Imported {
+        id: id("AD9"),
+        participant: "A".parse().unwrap(),
+        class: Class::DelegatedAdmin,
+        title: "Kim".into(),
+        email: None,
+        card: None,
+        roles: [].into(),
+        leaves_on: None,
+        transfer: None,
+        key: None,
+    };
+    let mut world = World::in_session_1();
+    let history = drop_changes(&mut world, |dropped| {
+        dropped.import(&[], std::slice::from_ref(&row));
+        dropped.apply_change("AD9", grant("auditor"));
+    });
+    repeat_all(&mut world, history);
+    world.at(world.now.plus(MINUTE));
+    world.import(&[], &[row]);
+    let roles = &world.state.account(&id("AD9")).unwrap().roles;
+    assert_eq!(
+        Vec::from_iter(roles.iter().map(ToString::to_string)),
+        ["tidemark/auditor"]
+    );
+}
+
+#[test]
+fn auditors_role_needs_rules_version_8_and_an_administrators_account_without_another_staff_role() {
+    let assert_refused = |world: &mut World, who: &str, role: &str, why: &str| {
+        let before = world.state.account(&id(who)).cloned();
+        let by = if who == "AU1" {
+            (front(), Some(world.card_token("AD2")))
+        } else {
+            (operator("ann"), None)
+        };
+        let result = world.make(&by.0, by.1, who, grant(role)).1.result;
+        assert!(
+            matches!(&result, Result::Rejected(Rejection::RoleRefused(text)) if text.contains(why)),
+            "{result:?}"
+        );
+        assert_eq!(world.state.account(&id(who)).cloned(), before);
+    };
+    let mut world = World::in_session_1_under(domain::apply::rules::V7);
+    assert_refused(&mut world, "AD1", "auditor", "not registered");
+    let mut world = World::in_session_1();
+    assert_refused(&mut world, "AU1", "auditor", "only for administrators");
+    world.apply_change("AD1", grant("auditor"));
+    assert_refused(&mut world, "AD1", "help-desk", "it has tidemark/auditor");
 }
 
 #[test]

@@ -93,7 +93,8 @@ pub enum AccountCommand {
     )]
     RegisterCard(RegisterCard),
     /// Request a role for a delegated administrator. Users get roles from their firm's
-    /// administrators, or by `account import-roles`. Hotline staff need `tidemark/help-desk`.
+    /// administrators, or by `account import-roles`. Hotline staff need `tidemark/help-desk`,
+    /// and a read-only auditor `tidemark/auditor`.
     #[command(
         after_help = "Example:\n  tidemark account grant-role C00001A1 billing/viewer --reason \
          \"pays the invoices\""

@@ -1,6 +1,7 @@
 //! Searches, sorts and counts one participant's accounts.
 
 use domain::UnixMs;
+use domain::audit::help_desk::StaffRole;
 use domain::directory::account::Class;
 use proto::account::v1::{Account, AccountStatus, Stage};
 use proto::admin::v1 as admin;
@@ -61,8 +62,12 @@ pub(super) async fn search(
 }
 
 /// The part of an administrator's account that the firm's other administrators may read.
-fn for_colleague(account: Account) -> Account {
+fn for_colleague(mut account: Account) -> Account {
+    account
+        .roles
+        .retain(|role| StaffRole::from_text(role).is_some());
     Account {
+        roles: account.roles,
         name: account.name,
         user_id: account.user_id,
         account_class: account.account_class,

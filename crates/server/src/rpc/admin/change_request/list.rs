@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use domain::audit::help_desk;
 use domain::directory::account::By;
 use domain::directory::change_request::{Act, ChangeRequest, approval_refusal, preview};
 use domain::primitives::id::ChangeRequestId;
@@ -23,7 +24,7 @@ struct Reader<'a> {
     state: &'a Arc<State>,
     now: UnixMs,
     scope: AdminScope,
-    /// The caller, if it is a delegated administrator.
+    /// The caller, if it is a delegated administrator who may decide requests.
     checker: Option<By>,
 }
 
@@ -34,7 +35,8 @@ impl<'a> Reader<'a> {
         let checker = match scope {
             AdminScope::All => None,
             AdminScope::UsersOf(_) => {
-                Some(By::Account(call.live_token(state, now)?.account.clone()))
+                let token = call.live_token(state, now)?;
+                help_desk::administers(state, token).then(|| By::Account(token.account.clone()))
             }
         };
         Ok(Self {

@@ -1,5 +1,6 @@
 //! Finds the firms that an import leaves without an administrator.
 
+use domain::audit::help_desk::StaffRole;
 use std::collections::BTreeSet;
 
 use proto::account::v1::{AccountClass, AccountStatus};
@@ -11,11 +12,12 @@ use crate::render::Output;
 
 /// Most firms that are looked up. `status` covers all of them.
 const FIRMS_MAX: usize = 20;
-/// The role of hotline staff, who administer no firm.
-pub(super) const HELP_DESK_ROLE: &str = "tidemark/help-desk";
 
-fn is_hotline(roles: &[String]) -> bool {
-    roles.iter().any(|role| role == HELP_DESK_ROLE)
+/// Hotline staff and auditors administer no firm.
+fn is_staff(roles: &[String]) -> bool {
+    roles
+        .iter()
+        .any(|role| StaffRole::from_text(role).is_some())
 }
 
 /// Returns the firms that get users, but no administrator who stays.
@@ -26,7 +28,7 @@ fn candidates(rows: &[AccountRow]) -> BTreeSet<&str> {
     let mut firms: BTreeSet<&str> = users.map(|row| row.participant_id.as_str()).collect();
     for row in rows {
         let stays = !row.suspended && row.leaving_date.is_empty();
-        if row.account_class() == AccountClass::DelegatedAdmin && stays && !is_hotline(&row.roles) {
+        if row.account_class() == AccountClass::DelegatedAdmin && stays && !is_staff(&row.roles) {
             firms.remove(row.participant_id.as_str());
         }
     }
@@ -47,7 +49,7 @@ async fn has_administrator(node: &Operator, firm: &str) -> Result<bool, Failure>
     let found = read_response(node.account().list_accounts(request).await)?.accounts;
     Ok(found
         .iter()
-        .any(|one| one.status() != AccountStatus::Suspended && !is_hotline(&one.roles)))
+        .any(|one| one.status() != AccountStatus::Suspended && !is_staff(&one.roles)))
 }
 
 /// Returns the firms of imported rows that have no administrator. The import is done, so a failed

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use domain::audit::help_desk::StaffRole;
 use import_terms::IN_ANOTHER_FIRM;
 use proto::operator::v1::{ApplicationSettings, ListApplicationsRequest};
 
-use super::administrators::HELP_DESK_ROLE;
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use import_files::{Problem, Rows};
@@ -33,7 +33,7 @@ fn role_commands<'a>(
     registered: &[ApplicationSettings],
 ) -> Vec<String> {
     let mut needed = BTreeMap::<&str, BTreeSet<&str>>::new();
-    let roles = roles.filter(|role| *role != HELP_DESK_ROLE);
+    let roles = roles.filter(|role| StaffRole::from_text(role).is_none());
     for (application, name) in roles.filter_map(|role| role.split_once('/')) {
         needed.entry(application).or_default().insert(name);
     }
@@ -110,7 +110,14 @@ mod tests {
             roles: vec!["old".to_owned()],
             ..ApplicationSettings::default()
         });
-        let roles = ["books/a", "books/b", "mail/old", "pay/c", HELP_DESK_ROLE];
+        let roles = [
+            "books/a",
+            "books/b",
+            "mail/old",
+            "pay/c",
+            "tidemark/help-desk",
+            "tidemark/auditor",
+        ];
         assert_eq!(
             role_commands(roles.into_iter(), &registered),
             [
