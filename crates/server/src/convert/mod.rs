@@ -8,6 +8,7 @@ pub mod approval;
 pub mod authenticator;
 pub mod machine;
 pub(crate) mod plan;
+pub(crate) mod remaining_step;
 pub mod status;
 pub(crate) mod suspension;
 pub(crate) mod text;

@@ -1,13 +1,16 @@
 ## Texts of the help desk's page.
 
-desk-query = 參考編號、用戶識別碼或電郵地址
+desk-query = 參考編號、姓名、用戶識別碼或電郵地址
 desk-look-up = 查詢
 desk-lead = 請用戶提供錯誤頁面上的十二位數字。透露密碼是否正確之前，須先核實來電者的身份。每次查詢均有紀錄。
-desk-bad-query = 請輸入十二位數字的參考編號，或一個用戶識別碼或登入名稱。
+desk-bad-query = 請輸入十二位數字的參考編號、姓名，或一個用戶識別碼或登入名稱。
 desk-too-many = 你已達本小時的查詢上限。請稍後再試，或請同事協助。
 desk-needs-upgrade = 系統完成升級後方可查詢。
 desk-unknown = 在你可查詢的用戶中找不到紀錄，請逐字核對。如參考編號無誤，用戶可能在登入時輸入了錯誤的用戶識別碼，請改以識別碼查詢。如屬電郵，請查詢電郵所列的帳戶，而非其參考編號。
 desk-partial = 未能搜尋所有審計紀錄，部分嘗試可能沒有列出。
+desk-matches = 姓名相符的用戶
+desk-other-matches = 其他姓名相符的用戶
+desk-more-matches = 尚有更多相符的用戶。請加上姓名的其他部分，或公司名稱中的字詞。
 desk-notified = 此結果顯示密碼曾經正確，因此帳戶持有人會獲電郵通知。
 desk-all-attempts = 顯示最近的嘗試
 desk-manage = 管理此用戶

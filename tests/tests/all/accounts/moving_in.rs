@@ -236,6 +236,7 @@ async fn login_name_works_everywhere_and_no_secret_reaches_the_disk() {
 
     let message = ExplainLoginRequest {
         query: ANN.id.to_owned(),
+        match_names: false,
     };
     let found = send(
         cluster.operators(1),

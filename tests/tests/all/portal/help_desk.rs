@@ -35,7 +35,10 @@ pub(crate) async fn explain(
     Box::pin(send_as(
         &front,
         &reader.text,
-        &ExplainLoginRequest { query },
+        &ExplainLoginRequest {
+            query,
+            match_names: false,
+        },
         call,
     ))
     .await
@@ -210,9 +213,7 @@ async fn administrator_sees_mail_and_waits_but_only_of_their_own_firm() {
             ExplainLoginResponse::default()
         );
     }
-    look_up(&admin, "%3Cb%3E")
-        .await
-        .assert_has("id=\"q-error\"");
+    look_up(&admin, "%3C%3E").await.assert_has("id=\"q-error\"");
     assert_eq!(
         refused(explain(cluster, &cluster.with_card(&CHAN).await, CHAN.id).await),
         "NOT_ALLOWED"

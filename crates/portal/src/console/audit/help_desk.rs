@@ -161,7 +161,16 @@ pub(in crate::console) async fn show(v: Visit) -> Reply {
         None,
     );
     if !query.is_empty() {
-        match v.call_as(&login.token, ExplainLoginRequest { query }).await {
+        match v
+            .call_as(
+                &login.token,
+                ExplainLoginRequest {
+                    query,
+                    match_names: true,
+                },
+            )
+            .await
+        {
             Ok(response) => found = Some(response),
             Err(failure) if failure.is(ErrorReason::Malformed(RequestField::Query)) => {
                 errors.0.push(("q", d.bad_query))
@@ -175,7 +184,7 @@ pub(in crate::console) async fn show(v: Visit) -> Reply {
     }
     let is_unknown = found
         .as_ref()
-        .is_some_and(|it| it.account.is_empty() && it.attempts.is_empty());
+        .is_some_and(|it| it.account.is_empty() && it.attempts.is_empty() && it.matches.is_empty());
     let found = found.unwrap_or_default();
     let view = |finding| FindingView::new(&v, finding);
     let attempts = found.attempts.iter().map(|attempt| AttemptView {

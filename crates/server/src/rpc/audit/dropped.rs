@@ -141,9 +141,18 @@ impl ChangePage<'_> {
         participant.is_some() && (self.firm.is_none() || self.firm.as_ref() == participant)
     }
 
-    fn push(&mut self, event: wire::AuditEvent, fate: ChangeFate) {
-        let (event, fate) = (Some(event), fate.into());
-        self.changes.push(wire::DroppedChange { event, fate });
+    fn push(&mut self, event: wire::AuditEvent, fate: ChangeFate, item: Option<&Item>) {
+        let remaining = item.and_then(|item| convert::remaining_step::find(self.state, item));
+        let (step, account) = remaining.unwrap_or_default();
+        let account = account.filter(|one| self.may_read(Some(&one.participant)));
+        self.changes.push(wire::DroppedChange {
+            event: Some(event),
+            fate: fate.into(),
+            remaining_step: step.into(),
+            account: account
+                .map(|one| convert::account_name(&one.participant, one.class, &one.id))
+                .unwrap_or_default(),
+        });
     }
 
     /// Returns the next page's token, unless the items are exhausted.
@@ -153,7 +162,7 @@ impl ChangePage<'_> {
                 return Some(item.change.sequence);
             }
             if let Some(event) = self.item_event(item) {
-                self.push(event, fate(item.reply.as_ref()));
+                self.push(event, fate(item.reply.as_ref()), Some(item));
             }
         }
         None
@@ -222,7 +231,11 @@ impl ChangePage<'_> {
                     return Ok(Some(IN_TRAIL | row.sequence));
                 }
                 let view = self.firm.as_ref().and_then(|_| firm_view(row));
-                self.push(event(view.as_ref().unwrap_or(row)), self.row_fate(row));
+                self.push(
+                    event(view.as_ref().unwrap_or(row)),
+                    self.row_fate(row),
+                    None,
+                );
             }
             match found.next {
                 Some(next) => from = next,

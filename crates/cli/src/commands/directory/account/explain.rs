@@ -253,7 +253,11 @@ fn text(found: &ExplainLoginResponse, application: Option<&str>) -> String {
 pub(super) async fn run(flags: &Explain, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let query = flags.query.join(" ");
-    let request = node.request(ExplainLoginRequest { query }, None);
+    let message = ExplainLoginRequest {
+        query,
+        match_names: false,
+    };
+    let request = node.request(message, None);
     let found = read_response(node.audit().explain_login(request).await)?;
     let d = DeskTexts::get(Language::english());
     if found.partial {

@@ -2,6 +2,7 @@
 
 mod changes;
 mod machine;
+mod names;
 mod records;
 mod response;
 
@@ -20,6 +21,7 @@ use proto::audit::v1 as wire;
 use typed_text::identifier;
 
 use self::changes::{AGE_MS_MAX, AccountChanges, DroppedTrails};
+use self::names::NameMatches;
 use self::records::AttemptSearch;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
@@ -43,7 +45,7 @@ pub(super) async fn explain(
     let reader = Reader::admit(&state, &call.caller.actor(), live, now)
         .and_then(|reader| state.rules().require(Rules::has_help_desk).map(|()| reader))
         .map_err(|why| Refusal::rejected(why, now))?;
-    let query = read_query(&state, &reader, &call.body.query)?;
+    let query = read_query(&state, &reader, &call.body)?;
     let mut search = AttemptSearch {
         edge,
         state: &state,
@@ -58,11 +60,29 @@ pub(super) async fn explain(
     Box::pin(refine_all(&mut search, account, &mut attempts, now)).await?;
 
     let id = account.map(|account| account.id.clone());
-    let about = reference
+    let mut about = reference
         .map(|one| format!("reference={one}"))
         .unwrap_or_default();
+    let mut names = NameMatches::default();
+    // `Chan` may be one person's user id, and the name of many. A text with a digit is just an id.
+    let is_only_id = id.is_some()
+        && call
+            .body
+            .query
+            .contains(|c: char| c.is_numeric() || c == '@');
+    if call.body.match_names && query.reference.is_none() && !is_only_id {
+        let firm = reader.firm.clone();
+        names = NameMatches::find(&state, firm, &call.body.query, id.clone()).await?;
+        about.extend(
+            names
+                .people
+                .iter()
+                .map(|one| format!("match={} ", one.user_id)),
+        );
+    }
+    let count = attempts.len() + names.people.len();
     edge.reads()
-        .record_for_account(&call, &state, &about, attempts.len(), id.clone())?;
+        .record_for_account(&call, &state, &about, count, id.clone())?;
     let confirms_password = attempts.iter().any(|one| one.confirms_password);
     let look_up = LookUp {
         token,
@@ -91,6 +111,8 @@ pub(super) async fn explain(
         owner_notified: confirms_password && account.is_some_and(|one| one.email.is_some()),
         partial: search.is_partial,
         all_participants: reader.firm.is_none(),
+        matches: names.people,
+        more_matches: names.has_more,
         ..response
     })
 }
@@ -293,9 +315,13 @@ fn find_by_address<'a>(
     all.next().filter(|_| all.next().is_none())
 }
 
-fn read_query(state: &domain::State, reader: &Reader, query: &str) -> Result<Query, Refusal> {
-    let query = identifier(if query.len() <= QUERY_BYTES_MAX {
-        query
+fn read_query(
+    state: &domain::State,
+    reader: &Reader,
+    request: &wire::ExplainLoginRequest,
+) -> Result<Query, Refusal> {
+    let query = identifier(if request.query.len() <= QUERY_BYTES_MAX {
+        &request.query
     } else {
         ""
     });
@@ -317,7 +343,8 @@ fn read_query(state: &domain::State, reader: &Reader, query: &str) -> Result<Que
         });
     }
     let reference = Reference::parse(&query);
-    if name.is_none() && reference.is_none() {
+    let may_be_name = request.match_names && query.contains(char::is_alphabetic);
+    if name.is_none() && reference.is_none() && !may_be_name {
         return Err(Refusal::malformed(
             Field::Other("query"),
             "a reference of twelve digits, a user id or a login name",
