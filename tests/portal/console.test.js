@@ -75,12 +75,13 @@ suite("the console", MONDAY, ({ visit }) => {
     assert.equal(await maker.tab.has("main img"), false);
   });
 
-  test("a suspension is reviewed, and its reversal is approved with a code", async () => {
+  test("a suspension is checked, and its reversal is approved with a code", async () => {
     await checker.openAction(ng, "suspend");
     await checker.tab.submit({ reason: "on leave" });
-    await maker.tab.goto("/dms/reviews");
+    await maker.tab.goto("/dms/home");
+    await maker.tab.click("#to-do-removals a");
     await maker.tab.click(`tr:has-text("${ng.id}") button`);
-    await maker.tab.shows("#notice", "Your review has been recorded");
+    await maker.tab.shows("#notice", "Your check has been recorded");
 
     await checker.openAction(ng, "resume");
     await checker.tab.submit({ reason: "back from leave" });
@@ -126,6 +127,20 @@ suite("the console", MONDAY, ({ visit }) => {
     assert.match(await tab.text("#issued-codes code"), /^\w{5}-\w{5}$/);
     await tab.goto(tab.path);
     await tab.shows("#notice", "shown only once");
+  });
+
+  test("a short address stays on one line, and the actions on a selection stay in view", async () => {
+    const { page } = maker.tab;
+    await maker.tab.goto("/dms/users");
+    for (const width of [1280, 360]) {
+      await page.setViewportSize({ width, height: 400 });
+      const address = page.locator(`td span:text-is("${wong.email}")`);
+      const { height } = await address.boundingBox();
+      assert.ok(height < 30, `${height} px high at ${width} px`);
+      await page.locator(".select").last().check();
+      const bar = await page.locator("#check-codes").boundingBox();
+      assert.ok(bar.y >= 0 && bar.y + bar.height <= 400, `the button is at ${bar.y} px, at ${width} px`);
+    }
   });
 
   test("readiness, its download and the audit show this firm and no other", async () => {
@@ -176,11 +191,14 @@ suite("the console", MONDAY, ({ visit }) => {
     await tab.shows("#earlier", "The password was wrong");
     await tab.goto(`/dms/help?q=${wong.id}&lang=zh-Hant`);
     await tab.shows("#earlier", "密碼錯誤");
-    await tab.goto("/dms/help?q=two+words&lang=en");
+    await tab.goto("/dms/help?q=陳大文+sons&lang=en");
+    await tab.click("#matches a");
+    await tab.shows("#person", "C00001U7");
+    await tab.submit({ q: "??" });
     await tab.shows("#q-error", "twelve digits");
   });
 
-  test("the access review lists administrators and unused accounts, and downloads the report", async () => {
+  test("the access report's page lists administrators and unused accounts, and downloads it", async () => {
     const { tab } = maker;
     await tab.goto("/dms/audit/access.csv?date=2999-01-01");
     await tab.shows("#date-error", "earlier date");

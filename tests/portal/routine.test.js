@@ -124,7 +124,7 @@ suite("routine work", MONDAY, ({ deployment, visit }) => {
     await tab.goto("/dms/users/new");
     await tab.page.getByLabel("ccms/dealer").check();
     await tab.submit({ user_id: "N1", title: "Au", leaving_date: "01/07/2023", reason: "intern" });
-    await tab.shows("#leaving_date-error", "year first");
+    await tab.shows("#leaving_date-error", "cannot be confused");
     await deployment.jumpTo("2023-06-12T11:00");
     await tab.submit({ leaving_date: "2023-07-01" });
     await tab.shows("#notice", "Nothing was done");

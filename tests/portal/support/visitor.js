@@ -71,7 +71,7 @@ export class Visitor {
   /** Asserts that the current page is one that needs a login, and is this person's. */
   async isLoggedIn() {
     await this.tab.shows("header .tools", this.person.id);
-    assert.match(this.tab.path, /\/account|\/dms\/users/);
+    assert.match(this.tab.path, /\/account|\/dms\/(home|users)/);
   }
 
   /** Asserts that the account page sends the person to the landing page. */

@@ -39,6 +39,15 @@ pub(super) fn stage(t: &ConsoleTexts, stage: Stage) -> &'static str {
     }
 }
 
+/// Returns the login for a page that makes changes. Staff are spared a form that would be refused.
+pub(super) async fn administrator(v: &Visit) -> Result<Login, Failure> {
+    let login = v.login().await?;
+    if login.is_staff {
+        return Err(Failure::Invalid(v.common().not_allowed));
+    }
+    Ok(login)
+}
+
 /// The resource name of a user of the administrator's own firm.
 pub(super) fn account_name(login: &Login, user_id: &str) -> String {
     format!("{}/users/{user_id}", login.participant())

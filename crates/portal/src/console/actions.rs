@@ -12,7 +12,9 @@ use proto::admin::v1::{
 };
 use proto::{ErrorReason, RequestField};
 
-use super::accounts::{account_name, account_url, firm_roles, is_machine, user_url, visited_name};
+use super::accounts::{
+    account_name, account_url, administrator, firm_roles, is_machine, user_url, visited_name,
+};
 use super::authenticators::{self, AuthenticatorRow};
 use super::machines;
 use super::offers::Offers;
@@ -217,7 +219,7 @@ struct CreatePage<'a> {
 }
 
 pub(super) async fn show(v: Visit, Path((id, action)): Path<(String, String)>) -> Reply {
-    let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
+    let (login, t) = (administrator(&v).await?, ConsoleTexts::get(v.language()));
     let action = Action::from_segment(&action)?;
     let (title, mut explanation) = action.texts(t);
     let offers = Offers::read(&v, &login, &id).await?;
@@ -413,7 +415,7 @@ async fn revoke_authenticator(v: &Visit, login: &Login, id: &str, reason: String
 }
 
 pub(super) async fn show_create(v: Visit) -> Reply {
-    let roles = firm_roles(&v, &v.login().await?).await?.into_iter();
+    let roles = firm_roles(&v, &administrator(&v).await?).await?.into_iter();
     let roles = roles
         .map(|(role, label)| (format!("role-{role}"), label))
         .collect();

@@ -9,8 +9,10 @@ use crate::i18n::{ConsoleTexts, ListTexts};
 use crate::web::{Failure, Login, Visit, format};
 
 pub(super) const PAGE_ROWS: u32 = 50;
-/// Pages of 500 accounts in one download.
-const EXPORT_PAGES_MAX: usize = 100;
+/// The cluster's largest page.
+pub(super) const EXPORT_PAGE_ROWS: i32 = 500;
+/// Such pages in one download.
+pub(super) const EXPORT_PAGES_MAX: usize = 100;
 
 /// The number of the requested page, from 1.
 pub(super) fn page_number(v: &Visit) -> u32 {
@@ -133,7 +135,7 @@ pub(super) async fn for_each_user(
 ) -> Result<(), Failure> {
     let mut request = ListAccountsRequest {
         parent: login.participant(),
-        page_size: 500,
+        page_size: EXPORT_PAGE_ROWS,
         page_token: String::new(),
         filter: Some(filter),
     };

@@ -10,7 +10,7 @@ use proto::admin::v1::{
 };
 use proto::{ErrorReason, RequestField};
 
-use super::accounts::machine_name;
+use super::accounts::{administrator, machine_name};
 use super::actions::{Action, create_request};
 use super::users::UserRow;
 use crate::i18n::ConsoleTexts;
@@ -39,8 +39,8 @@ struct CreatePage<'a> {
     roles: Vec<(String, String)>,
 }
 
-pub(super) async fn list(v: Visit) -> Reply {
-    let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
+/// Reads all of the firm's machines.
+pub(super) async fn read(v: &Visit, login: &Login) -> Result<Vec<Account>, Failure> {
     let request = ListAccountsRequest {
         parent: login.participant(),
         page_size: PAGE_SIZE,
@@ -50,22 +50,30 @@ pub(super) async fn list(v: Visit) -> Reply {
         }),
         ..Default::default()
     };
-    let machines = match v.call_as(&login.token, request).await {
+    match v.call_as(&login.token, request).await {
         // A node of an earlier release does not know the class.
-        Err(Failure::Cluster(error)) if error.code() == tonic::Code::InvalidArgument => Vec::new(),
-        listed => listed?.accounts,
-    };
-    let last_days = |machine: &Account| {
-        let days = Vec::from_iter(machine.keys.iter().map(|key| key.last_day.as_str()));
-        if days.is_empty() {
-            t.no_key.to_owned()
-        } else {
-            days.join(", ")
+        Err(Failure::Cluster(error)) if error.code() == tonic::Code::InvalidArgument => {
+            Ok(Vec::new())
         }
-    };
+        listed => Ok(listed?.accounts),
+    }
+}
+
+pub(super) fn last_days(t: &ConsoleTexts, machine: &Account) -> String {
+    let days = Vec::from_iter(machine.keys.iter().map(|key| key.last_day.as_str()));
+    if days.is_empty() {
+        t.no_key.to_owned()
+    } else {
+        days.join(", ")
+    }
+}
+
+pub(super) async fn list(v: Visit) -> Reply {
+    let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
+    let machines = read(&v, &login).await?;
     let rows = machines
         .iter()
-        .map(|one| (UserRow::new(&v, t, one), last_days(one)));
+        .map(|one| (UserRow::new(&v, t, one), last_days(t, one)));
     let page = MachinesPage {
         v: &v,
         t,
@@ -87,7 +95,7 @@ async fn offered_roles(v: &Visit, login: &Login) -> Result<Vec<(String, String)>
 }
 
 pub(super) async fn show_create(v: Visit) -> Reply {
-    let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
+    let (login, t) = (administrator(&v).await?, ConsoleTexts::get(v.language()));
     let roles = offered_roles(&v, &login).await?.into_iter();
     let page = CreatePage {
         v: &v,

@@ -8,6 +8,8 @@ mod audit;
 mod authenticators;
 mod batch;
 mod codes;
+mod downloads;
+mod home;
 mod lists;
 mod machines;
 mod offers;
@@ -25,7 +27,10 @@ use crate::batch::codes::{CHECK_PATH, ISSUED_PATH};
 
 pub(crate) fn routes() -> Router {
     Router::new()
+        .route("/dms/home", get(home::show))
         .route("/dms/users", get(user_list::list).post(user_list::grant))
+        .route("/dms/users.csv", get(downloads::users))
+        .route("/dms/administrators.csv", get(downloads::administrators))
         .route(
             "/dms/users/new",
             get(actions::show_create).post(actions::create),
@@ -38,6 +43,7 @@ pub(crate) fn routes() -> Router {
             get(actions::show).post(actions::submit),
         )
         .route(machines::PATH, get(machines::list))
+        .route("/dms/machines.csv", get(downloads::machines))
         .route(
             "/dms/machines/new",
             get(machines::show_create).post(machines::create),
@@ -48,6 +54,7 @@ pub(crate) fn routes() -> Router {
             get(actions::show).post(actions::submit),
         )
         .route("/dms/requests", get(requests::list))
+        .route("/dms/requests.csv", get(downloads::requests))
         .route(
             "/dms/requests/{id}",
             get(requests::show).post(requests::decide),
@@ -62,6 +69,7 @@ pub(crate) fn routes() -> Router {
         )
         .route("/dms/help", get(audit::help_desk::show))
         .route("/dms/reviews", get(reviews::list).post(reviews::submit))
+        .route("/dms/reviews.csv", get(downloads::removals))
         .route(
             "/dms/readiness",
             get(readiness::show).post(readiness::remind),
@@ -73,6 +81,7 @@ pub(crate) fn routes() -> Router {
         .route(audit::access::PATH, get(audit::access::show))
         .route("/dms/audit/access.csv", get(audit::access::download))
         .route(audit::dropped::PATH, get(audit::dropped::list))
+        .route("/dms/audit/dropped.csv", get(audit::dropped::download))
         .route("/dms/audit/sessions", get(audit::sessions::list))
         .route("/dms/audit/sessions/{id}", get(audit::sessions::show))
         .route(

@@ -281,15 +281,19 @@ fn obstacle(t: &ConsoleTexts, request: &ChangeRequest) -> Option<&'static str> {
     }
 }
 
-pub(super) async fn list(v: Visit) -> Reply {
-    let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
-    let state = match v.query("show") {
+/// The state that the page's filter selects.
+pub(super) fn shown_state(v: &Visit) -> ChangeRequestState {
+    match v.query("show") {
         "all" => ChangeRequestState::Unspecified,
         _ => ChangeRequestState::Open,
-    };
+    }
+}
+
+pub(super) async fn list(v: Visit) -> Reply {
+    let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
     let request = ListChangeRequestsRequest {
         parent: login.participant(),
-        state: state.into(),
+        state: shown_state(&v).into(),
         page_token: v.query("page").to_owned(),
         group_batches: true,
         ..Default::default()

@@ -15,6 +15,8 @@ use crate::i18n::{ConsoleTexts, ListTexts};
 use crate::web::{Failure, Login, Reply, Visit, Width, format};
 
 pub(super) const PATH: &str = "/dms/users";
+/// The stages of people who cannot log in with two factors yet.
+pub(super) const NOT_SET_UP: &[Stage] = &[Stage::EmailRegistered, Stage::SmartcardOnly];
 /// At up to four bytes each, this fits the cluster's limit.
 const QUERY_CHARS_MAX: usize = 64;
 /// A single word may be as long as a login name.
@@ -37,6 +39,8 @@ struct UsersPage<'a> {
     grant_all: Option<String>,
     errors: FilterErrors,
     is_filtered: bool,
+    /// The link to all users that match the filters, as a file.
+    download: String,
     columns: [Column; 6],
     rows: Vec<UserRow<'a>>,
     pager: Pager,
@@ -64,7 +68,7 @@ fn statuses(t: &ConsoleTexts) -> [Choice<AccountStatus>; 6] {
     ]
 }
 
-fn stages(t: &ConsoleTexts) -> [Choice<&'static [Stage]>; 4] {
+fn stages(t: &ConsoleTexts) -> [Choice<&'static [Stage]>; 5] {
     [
         ("", t.all, &[]),
         (
@@ -72,6 +76,7 @@ fn stages(t: &ConsoleTexts) -> [Choice<&'static [Stage]>; 4] {
             t.stage_done,
             &[Stage::Initiated, Stage::TwoFactorOnly],
         ),
+        ("not-set-up", t.stage_not_set_up, NOT_SET_UP),
         ("ready", t.stage_ready, &[Stage::EmailRegistered]),
         ("no-email", t.stage_no_email, &[Stage::SmartcardOnly]),
     ]
@@ -93,7 +98,7 @@ fn unused_days(v: &Visit) -> Option<u32> {
 }
 
 /// The search for the filters in the URL, without its order and page.
-fn search(v: &Visit, login: &Login) -> SearchAccountsRequest {
+pub(super) fn search(v: &Visit, login: &Login) -> SearchAccountsRequest {
     let t = ConsoleTexts::get(v.language());
     let (statuses, stages) = (statuses(t), stages(t));
     let status = statuses.iter().find(|one| one.0 == v.query("status"));
@@ -159,7 +164,7 @@ pub(super) async fn list(v: Visit) -> Reply {
         ListTexts::get(v.language()),
     );
     let roles = match firm_roles(&v, &login).await {
-        // This is the console's start page, but help-desk staff administer nobody.
+        // This was the console's start page, and help-desk staff administer nobody.
         Err(failure) if failure.is(ErrorReason::NotAllowed) => return Ok(v.redirect("/dms/help")),
         roles => roles?,
     };
@@ -242,6 +247,7 @@ pub(super) async fn list(v: Visit) -> Reply {
         grant_all: fits_one_batch(found.total_size).then_some(grant_all),
         errors,
         is_filtered: filters.iter().any(|(_, value)| !value.is_empty()),
+        download: format::url("/dms/users.csv", &filters),
         columns: columns.map(column),
         rows: rows.map(|account| UserRow::new(&v, t, account)).collect(),
         pager: Pager::new(l, (page, found.total_size), PATH, &kept),

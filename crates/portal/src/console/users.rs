@@ -11,7 +11,7 @@ use super::authenticators::{self, AuthenticatorRow};
 use super::offers::{Note, Offers};
 use super::requests::RequestView;
 use crate::batch::suspension::SuspensionNote;
-use crate::i18n::{CommonTexts, ConsoleTexts};
+use crate::i18n::{CommonTexts, ConsoleTexts, ListTexts};
 use crate::user::HoldNote;
 use crate::web::{Reply, Tone, Visit, Width, format};
 
@@ -42,6 +42,18 @@ impl<'a> UserRow<'a> {
             stage: stage(t, account.stage()),
             last_login: v.time(account.last_login_time),
         }
+    }
+
+    /// Marks an administrator's account that does not administer.
+    pub(super) fn staff_note(&self, l: &ListTexts) -> Option<&'static str> {
+        self.account
+            .roles
+            .iter()
+            .find_map(|role| match role.as_str() {
+                "tidemark/auditor" => Some(l.staff_auditor),
+                "tidemark/help-desk" => Some(l.staff_hotline),
+                _ => None,
+            })
     }
 }
 
@@ -121,7 +133,9 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
             format::or_none(&token.browser),
         )
     });
-    let has = |action| offers.has(action) && (action != Action::EndLogins || !tokens.is_empty());
+    let has = |action| {
+        v.may_change() && offers.has(action) && (action != Action::EndLogins || !tokens.is_empty())
+    };
     let is_machine = is_machine(&account.name);
     let headings = if is_machine {
         [
@@ -152,7 +166,8 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
             remedy: Some(Action::Unlock).filter(|unlock| offers.has(*unlock)),
         });
     let notes = wait.into_iter().chain(offers.notes(t)).map(|note| {
-        let remedy = ACTIONS.iter().find(|(_, it)| Some(*it) == note.remedy);
+        let wanted = note.remedy.filter(|_| v.may_change());
+        let remedy = ACTIONS.iter().find(|(_, it)| Some(*it) == wanted);
         (note.text, remedy.map(|(url, it)| (*url, it.texts(t).0)))
     });
     let pending = offers.pending.iter();
@@ -173,7 +188,7 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         user: UserRow::new(&v, t, account),
         facts,
         holds: HoldNote::list(&v, &account.holds, &account.authenticators),
-        needs_way_back: offers.needs_way_back(),
+        needs_way_back: v.may_change() && offers.needs_way_back(),
         authenticators: authenticators::rows(&v, account),
         notes: notes.collect(),
         pending: pending.map(|it| RequestView::new(&v, t, it)).collect(),

@@ -8,7 +8,7 @@ use proto::oidc::v1::{CallEndpointRequest, CheckLogoutRequest, CheckLogoutRespon
 use super::{PARAMETERS_BYTES_MAX, browser_logins, login_cookie};
 use crate::i18n::{SsoTexts, UserTexts};
 use crate::user::end_browser_login;
-use crate::web::{Area, END_SESSION_PATH, Reply, Visit, Width, allow_any_form_target, format};
+use crate::web::{Area, END_SESSION_PATH, Reply, Visit, Width, allow_any_form_target};
 
 /// The page that follows a logout, unless the person returns to the client.
 pub(super) const DONE_PATH: &str = "/oauth2/logged-out";
@@ -87,7 +87,7 @@ pub(super) async fn begin(v: Visit) -> Reply {
         warning,
         detail: &checked.problem,
         is_elsewhere: checked.is_elsewhere,
-        user_id: cookie.map(|cookie| format::last_segment(&cookie.account)),
+        user_id: cookie.map(crate::web::LoginCookie::known_name),
     };
     let mut response = v.page(v.common().log_out, Width::Narrow, &page).await?;
     *response.status_mut() = status;

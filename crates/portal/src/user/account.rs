@@ -105,9 +105,11 @@ pub(super) async fn show(v: Visit) -> Reply {
         unconfirmed_email,
         p: AuthenticatorTexts::get(v.language()),
         reminder,
-        unsaved_codes: Flow::with_codes_of(&v, login.user_id())
-            .map(|flow| flow.url())
-            .next(),
+        unsaved_codes: Flow::with_codes_of(&v, |name| {
+            v.login_cookie().is_some_and(|own| own.has_name(name))
+        })
+        .map(|flow| flow.url())
+        .next(),
         holds: HoldNote::list(&v, &own.holds, &own.authenticators),
     };
     v.page(t.account, Width::Wide, &page).await
@@ -263,7 +265,7 @@ pub(super) async fn show_logout(v: Visit) -> Reply {
     let page = LogoutPage {
         v: &v,
         t,
-        user_id: format::last_segment(&cookie.account),
+        user_id: cookie.known_name(),
         back: match destination.as_str() {
             "" => v.area().start(),
             destination => destination,

@@ -67,7 +67,7 @@ pub(super) async fn choose(v: &Visit, flow: &Flow, step_up_id: &str) -> Reply {
     let pending = PendingEnrolment {
         id: begun.replacement_id,
         kind: EnrolmentKind::Replacement,
-        user_id: login.user_id().to_owned(),
+        user_id: login.known_name.clone(),
         authenticator: begun.authenticator.map(Into::into),
         by_mail: chosen_channel(v) == Channel::Email,
         deadline: None,

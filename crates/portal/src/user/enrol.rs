@@ -251,8 +251,7 @@ async fn confirm_setup(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> Re
     };
     method.remember(v);
     // A smartcard login of the same person no longer needs the reminder.
-    let same_person =
-        |cookie: &&LoginCookie| format::last_segment(&cookie.account) == pending.user_id;
+    let same_person = |cookie: &&LoginCookie| cookie.has_name(&pending.user_id);
     if let Some(cookie) = v.login_cookie().filter(same_person) {
         v.set_login_cookie(&LoginCookie {
             needs_setup: false,

@@ -17,12 +17,19 @@ use crate::web::{Area, Failure, Reply, Visit, Width, format, unix_seconds};
 
 const COOKIE_PREFIX: &str = "flow-";
 /// The longest login name.
-pub(super) const USER_ID_CHARS_MAX: usize = 128;
+const USER_ID_CHARS_MAX: usize = 128;
 /// As long as an activation code is valid by default. The cluster ends most steps sooner.
 const LIFETIME_SECONDS: i64 = 30 * 60;
 /// Proxies limit the `Cookie` header, by default to 8 KiB in nginx.
 const FLOWS_MAX: usize = 4;
 const OTHER_FLOWS_BYTES_MAX: usize = 3000;
+
+/// Returns a user id or login name for the pages before a login. They show it in the case in which it
+/// was typed, because its stored form would reveal that the account exists (S23).
+pub(super) fn as_typed(typed: &str) -> String {
+    let name = typed_text::identifier(typed);
+    name.chars().take(USER_ID_CHARS_MAX).collect()
+}
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Flow {
@@ -300,9 +307,16 @@ impl Flow {
         (unix_seconds().saturating_sub(flow.saved) <= LIFETIME_SECONDS).then_some(flow)
     }
 
-    /// Iterates over the flows that hold unconfirmed recovery codes of this person.
-    pub(super) fn with_codes_of(v: &Visit, user_id: &str) -> impl Iterator<Item = Self> {
-        cookie_names(v).filter_map(|name| Self::load(v, name.strip_prefix(COOKIE_PREFIX)?)).filter(move |flow| matches!(&flow.step, FlowStage::ShowCodes(new) if new.user_id == user_id))
+    /// Iterates over the flows that hold unconfirmed recovery codes of the person with an accepted name.
+    pub(super) fn with_codes_of(
+        v: &Visit,
+        is_own: impl Fn(&str) -> bool,
+    ) -> impl Iterator<Item = Self> {
+        cookie_names(v)
+            .filter_map(|name| Self::load(v, name.strip_prefix(COOKIE_PREFIX)?))
+            .filter(
+                move |flow| matches!(&flow.step, FlowStage::ShowCodes(new) if is_own(&new.user_id)),
+            )
     }
 
     /// Loads a flow for a browser that returns from the card listener.
@@ -316,7 +330,12 @@ impl Flow {
     pub(super) fn advance(&self, v: &Visit, step: FlowStage) -> Reply {
         if let FlowStage::ShowCodes(new) = &step {
             // The new codes have voided any earlier ones.
-            Self::with_codes_of(v, &new.user_id).for_each(|earlier| earlier.finish(v));
+            let login = v.login_cookie().filter(|own| own.has_name(&new.user_id));
+            let is_own = |name: &str| {
+                name.to_uppercase() == new.user_id.to_uppercase()
+                    || login.is_some_and(|own| own.has_name(name))
+            };
+            Self::with_codes_of(v, is_own).for_each(|earlier| earlier.finish(v));
         }
 
         let flow = Self {

@@ -160,7 +160,7 @@ pub(super) async fn show(v: Visit) -> Reply {
             closes: v.time(session.close_time),
             centre: &session.centre,
         }),
-        logged_in: login.as_ref().map(|login| login.user_id()),
+        logged_in: login.as_ref().map(|login| login.known_name.as_str()),
         options: options.collect(),
         links: links.collect(),
     };

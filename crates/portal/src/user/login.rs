@@ -214,15 +214,11 @@ pub(super) async fn begin(v: Visit) -> Reply {
         begun => begun.map_err(|failure| beside_typed_name(&v, failure))?,
     };
     let passkey = passkey::request_options(&v, begun.passkey_challenge.take()).await;
-    let normalised = begun
-        .card_challenge
-        .as_ref()
-        .map(|challenge| challenge.user_id.clone());
     let challenge = begun.card_challenge.as_ref();
     let expires_ms = challenge.map_or(u64::MAX, |challenge| challenge.expire_unix_ms);
     let by_card = option.method() == Method::Smartcard;
     let card_url = by_card.then(|| required_card_url(&v, begun.card_challenge));
-    let user_id = normalised.unwrap_or(user_id);
+    let user_id = super::flow::as_typed(&user_id);
     let restart = entry_url(&v, "login", &option.option, &user_id);
     let with = if v.query("with").is_empty() {
         ""
@@ -234,10 +230,7 @@ pub(super) async fn begin(v: Visit) -> Reply {
         login_id: begun.login_id,
         expires_ms,
         rejections: 0,
-        user_id: user_id
-            .chars()
-            .take(crate::user::flow::USER_ID_CHARS_MAX)
-            .collect(),
+        user_id,
         card_url: card_url.transpose()?,
         passkey,
     };
@@ -386,6 +379,7 @@ async fn enter(v: &Visit, verified: VerifyFactorResponse, destination: &str) -> 
         needs_setup: verified.initiation_required,
         name: verified.account_title,
         firm: verified.participant_title,
+        user_name: verified.user_name,
     })?;
     let account = format!("{}/account", v.base());
     Ok(v.redirect(match destination {

@@ -57,7 +57,7 @@ impl Refusal<'_> {
             title,
             text,
             refusal: self,
-            user_id: cookie.map(|cookie| format::last_segment(&cookie.account)),
+            user_id: cookie.map(crate::web::LoginCookie::known_name),
         };
         let mut response = v.page(title, Width::Narrow, &page).await?;
         *response.status_mut() = status;

@@ -81,7 +81,7 @@ struct ActivationPage<'a> {
 pub(super) async fn show(v: Visit) -> Reply {
     let t = UserTexts::get(v.language());
     let user_id = match (v.query("user"), v.login_cookie()) {
-        ("", Some(cookie)) => format::last_segment(&cookie.account),
+        ("", Some(cookie)) => cookie.known_name(),
         (user_id, _) => user_id,
     };
     v.page(t.setup, Width::Narrow, &SetupPage { v: &v, t, user_id })
@@ -101,15 +101,8 @@ pub(super) async fn request_code(v: Visit) -> Reply {
     let challenge = requested
         .map_err(|failure| beside_typed_name(&v, failure))?
         .card_challenge;
-    let normalised = challenge
-        .as_ref()
-        .map(|challenge| challenge.user_id.clone());
     let pending = PendingActivation {
-        user_id: normalised
-            .unwrap_or(user_id)
-            .chars()
-            .take(crate::user::flow::USER_ID_CHARS_MAX)
-            .collect(),
+        user_id: super::flow::as_typed(&user_id),
         card_url: card_url(challenge),
         accepted: None,
     };

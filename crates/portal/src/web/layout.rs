@@ -88,13 +88,16 @@ pub(super) struct Section {
     pub(super) waiting: u32,
 }
 
-/// `requests` is `None` for help-desk staff, who get only their own sections.
+/// `requests` is `None` for help-desk staff, who get only their own sections. An auditor gets all but
+/// the help desk.
 pub(super) fn console_sections(
     texts: &CommonTexts,
     page: &str,
     requests: Option<u32>,
+    may_change: bool,
 ) -> Vec<Section> {
     let sections = [
+        ("/dms/home", texts.nav_home),
         ("/dms/users", texts.nav_users),
         ("/dms/machines", texts.nav_machines),
         ("/dms/help", texts.nav_help),
@@ -110,8 +113,10 @@ pub(super) fn console_sections(
         current: page.starts_with(url),
         waiting: requests.filter(|_| url == "/dms/requests").unwrap_or(0),
     };
-    let is_offered =
-        |one: &Section| requests.is_some() || matches!(one.url, "/dms/help" | "/dms/account");
+    let is_offered = |one: &Section| match requests {
+        Some(_) => may_change || one.url != "/dms/help",
+        None => matches!(one.url, "/dms/help" | "/dms/account"),
+    };
     sections
         .into_iter()
         .map(section)

@@ -60,7 +60,7 @@ impl Area {
 
     /// The page that follows a login.
     pub(crate) fn start(self) -> &'static str {
-        self.pick("/account", "/dms/users")
+        self.pick("/account", "/dms/home")
     }
 
     pub(crate) fn portal(self) -> Portal {
@@ -92,9 +92,28 @@ pub(crate) struct LoginCookie {
     pub(crate) name: String,
     #[serde(default)]
     pub(crate) firm: String,
+    /// Read it with `known_name`. Nodes and portals of earlier releases leave it empty.
+    #[serde(default)]
+    pub(crate) user_name: String,
 }
 
 impl LoginCookie {
+    /// The name by which the person knows the account: the login name, or else the user id.
+    pub(crate) fn known_name(&self) -> &str {
+        match self.user_name.as_str() {
+            "" => format::last_segment(&self.account),
+            name => name,
+        }
+    }
+
+    /// Whether a typed name is this account's user id or login name.
+    pub(crate) fn has_name(&self, typed: &str) -> bool {
+        let names = [format::last_segment(&self.account), self.known_name()];
+        names
+            .iter()
+            .any(|name| name.to_uppercase() == typed.to_uppercase())
+    }
+
     pub(crate) fn read(jar: &CookieJar, keys: &CookieKeys, area: Area) -> Option<Self> {
         keys.decrypt(area.cookie(), jar.get(area.cookie())?)
     }
@@ -113,6 +132,10 @@ pub(crate) struct Login {
     pub(crate) needs_setup: bool,
     pub(crate) name: String,
     pub(crate) firm: String,
+    /// See `LoginCookie::known_name`.
+    pub(crate) known_name: String,
+    /// Whether this administrator's account must not administer: an auditor, or hotline staff.
+    pub(crate) is_staff: bool,
     /// The roles in the application whose scope was checked.
     pub(crate) roles: Vec<String>,
     pub(crate) by_card: bool,
@@ -127,6 +150,8 @@ pub(crate) struct Login {
 impl Login {
     pub(crate) fn new(cookie: LoginCookie, token: Introspection) -> Self {
         Self {
+            known_name: cookie.known_name().to_owned(),
+            is_staff: token.staff,
             token: cookie.token,
             needs_setup: cookie.needs_setup,
             name: cookie.name,

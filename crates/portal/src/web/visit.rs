@@ -71,6 +71,8 @@ struct Context {
     issued: OnceLock<String>,
     /// Whether the login lives on a branch. Set once the cluster has confirmed the login.
     on_branch: OnceLock<bool>,
+    /// `Login::is_staff`, which is set at the same time.
+    is_staff: OnceLock<bool>,
     user_agent: String,
     /// Whether `flash` holds the input of an `UnsentForm`.
     is_restored: bool,
@@ -153,6 +155,7 @@ impl Visit {
             submitted: submitted.filter(|token: &FormToken| token.browser == browser),
             issued: OnceLock::new(),
             on_branch: OnceLock::new(),
+            is_staff: OnceLock::new(),
             user_agent: user_agent
                 .unwrap_or_default()
                 .chars()
@@ -295,7 +298,7 @@ impl Visit {
                 context.jar.remove(UnsentForm::COOKIE);
             }
             layout.user = Some(HeaderUser {
-                id: format::last_segment(&cookie.account),
+                id: cookie.known_name(),
                 name: &cookie.name,
                 firm: &cookie.firm,
                 base: self.base(),
@@ -303,7 +306,8 @@ impl Visit {
             });
             if self.is_dms() {
                 let waiting = self.approvable_requests(cookie).await;
-                layout.sections = console_sections(texts, &context.page, waiting);
+                layout.sections =
+                    console_sections(texts, &context.page, waiting, self.may_change());
             }
         }
         context.jar.remove(FLASH_COOKIE);
@@ -544,7 +548,13 @@ impl Visit {
         }
         let login = Login::new(cookie, checked.map_err(|_| Failure::LoginRequired)?);
         self.0.on_branch.get_or_init(|| login.on_branch);
+        self.0.is_staff.get_or_init(|| login.is_staff);
         Ok(login)
+    }
+
+    /// Whether the console's page may offer changes. Call `login` first.
+    pub(crate) fn may_change(&self) -> bool {
+        self.0.is_staff.get() == Some(&false)
     }
 
     /// Checks this area's login for a scope, as `Cluster::introspect` does.

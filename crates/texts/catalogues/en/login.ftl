@@ -11,6 +11,7 @@ user-use-code = Use a code instead
 user-not-in-drill = To set up or replace an authenticator, use your usual address.
 user-step = Step
 user-user-id = User ID
+user-own-login-name = Login name
 user-login-name = User ID or login name
 user-enter-login-name = Enter your user ID or login name.
 user-bad-login-name = That cannot be a user ID or a login name. Check it and type it again.

@@ -11,6 +11,7 @@ user-use-code = 改用驗證碼
 user-not-in-drill = 如要設定或更換驗證器，請使用平常的網址。
 user-step = 步驟
 user-user-id = 用戶識別碼
+user-own-login-name = 登入名稱
 user-login-name = 用戶識別碼或登入名稱
 user-enter-login-name = 請輸入用戶識別碼或登入名稱。
 user-bad-login-name = 這不可能是用戶識別碼或登入名稱，請檢查後重新輸入。

@@ -1,13 +1,16 @@
 //! Tests the web portal over HTTP, against a real cluster.
 
+mod auditor;
 mod browser;
 mod console;
 mod drills;
 mod dropped;
 mod forward_auth;
 pub(crate) mod help_desk;
+mod home;
 mod languages;
 mod lists;
+mod names;
 mod new_user;
 mod openid;
 mod requests;

@@ -97,14 +97,14 @@ async fn uploaded_joiners_and_leavers_are_suspended_after_their_date() {
     let (site, maker, checker) = Box::pin(two_administrators()).await;
     Box::pin(site.cluster.declares_roles(&[])).await;
     let file = format!(
-        "User ID,Name,E-mail,Roles,Leaving date\nN1,Au,au@b.example,ccms/clerk; ccms/dealer,2023/6/11\nN2,Bo,,,\n\
+        "User ID,Name,E-mail,Roles,Leaving date\nN1,Au,au@b.example,ccms/clerk; ccms/dealer,11 Jun 2023\nN2,Bo,,,\n\
          N3,Cy,,,01/07/2023\nN4,Di,,,2023-06-09\nN5,Ed,,ccms/boss,\nN6,,a@b.example,,\nN7,Fa,,,\nn7,Gu,,,\n{},Ho,,,\n",
         LAU.id
     );
     let preview = upload_at(&maker, "/dms/requests/upload?for=joiners", &file).await;
     for text in [
         "Ready to submit: 2. Left out because of a problem: 7",
-        "Enter a date like",
+        "Day and month could be either way round",
         "in the past",
         "not available",
         "name is missing",

@@ -1,4 +1,4 @@
-//! The access review: the firm's administrators, and its access report for any date.
+//! The firm's access report for any date, and its administrators.
 
 use askama::Template;
 use proto::account::v1::AccountClass;

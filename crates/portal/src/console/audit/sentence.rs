@@ -174,8 +174,8 @@ mod tests {
             ),
             (
                 event("ActReviewed", "operator ann", "MethodsSet"),
-                "Operator ann reviewed the decision to switch off a login method of U1.",
-                "操作員 ann 已覆核「停用 U1 的一種登入方式」的操作。",
+                "Operator ann checked the decision to switch off a login method of U1.",
+                "操作員 ann 已核對「停用 U1 的一種登入方式」的操作。",
             ),
             (
                 event("NoticeSent", "node/1", "reminder"),

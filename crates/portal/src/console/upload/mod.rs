@@ -118,7 +118,15 @@ impl PreviewRow {
             Some(ErrorReason::Malformed(RequestField::Role)) => problem(t.row_bad_role),
             Some(ErrorReason::RoleRefused) => problem(t.row_no_role),
             Some(ErrorReason::DuplicateRequest) => problem(t.row_duplicate),
-            Some(ErrorReason::Malformed(RequestField::LeavingDate)) => problem(t.row_bad_date),
+            Some(ErrorReason::Malformed(RequestField::LeavingDate)) => {
+                // The date is the last column.
+                match record.values.last().map(|text| typed_text::date(text)) {
+                    Some(Err(typed_text::DateError::Ambiguous(..))) => {
+                        problem(t.row_ambiguous_date)
+                    }
+                    Some(_) | None => problem(t.row_bad_date),
+                }
+            }
             Some(ErrorReason::BadValues) => problem(t.leaving_date_over),
             Some(ErrorReason::Malformed(RequestField::Title)) => problem(t.row_bad_name),
             Some(ErrorReason::Malformed(RequestField::UserId)) if subject == Subject::Joiners => {
@@ -159,7 +167,10 @@ impl PreviewRow {
 }
 
 pub(super) async fn show(v: Visit) -> Reply {
-    let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
+    let (login, t) = (
+        super::accounts::administrator(&v).await?,
+        ConsoleTexts::get(v.language()),
+    );
     let subject = Subject::from_url(&v);
     let hint = match subject {
         Subject::Addresses => t.upload_routine.to_owned(),
@@ -226,11 +237,19 @@ fn read_table<const N: usize>(
     let (mut records, mut blank) = (Vec::new(), BlankRows::default());
     let encoding = spreadsheet::parse_encoding(encoding).ok();
     let notes = spreadsheet::read_upload(file, encoding, layout, &mut |record| {
-        let record = FileRow {
+        let mut record = FileRow {
             line: record.line,
             values: record.values.map(Option::unwrap_or_default).into(),
             problem: record.problem,
         };
+        // The preview then shows each date as it was understood.
+        for (value, column) in record.values.iter_mut().zip(&layout.columns) {
+            if column.name == subject::DATE_COLUMN
+                && let Ok(date) = typed_text::date(value)
+            {
+                *value = date.to_string();
+            }
+        }
         if record.problem.is_none() && record.values.iter().skip(1).all(String::is_empty) {
             blank.push(record.line, shorten(&cell(&record.values, 0)));
         } else if records.len() <= BATCH_MAX {

@@ -43,7 +43,7 @@ pub(in crate::user) async fn show(v: &Visit, flow: &Flow, pending: &PendingChang
         v,
         t: UserTexts::get(v.language()),
         p,
-        user_id: login.user_id(),
+        user_id: &login.known_name,
         purpose: purpose(v, &pending.change),
         needs_half: pending.needs_half,
         restart: &flow.restart_url(),
@@ -98,7 +98,7 @@ pub(in crate::user) async fn carry_out(
             let pending = PendingEnrolment {
                 id: begun.addition_id,
                 kind: EnrolmentKind::Addition,
-                user_id: login.user_id().to_owned(),
+                user_id: login.known_name.clone(),
                 authenticator: begun.authenticator.map(Into::into),
                 by_mail,
                 deadline: begun.expire_time.map(|at| at.seconds),
@@ -126,7 +126,7 @@ pub(in crate::user) async fn carry_out(
             };
             let codes = NewCodes {
                 codes: v.call_as(&login.token, request).await?.new_recovery_codes,
-                user_id: login.user_id().to_owned(),
+                user_id: login.known_name.clone(),
                 after_setup: false,
                 notice: p.codes_ready.to_owned(),
             };

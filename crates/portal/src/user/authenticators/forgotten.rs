@@ -91,11 +91,7 @@ pub(in crate::user) async fn start(v: Visit) -> Reply {
     let requested = requested.map_err(|failure| beside_typed_name(&v, failure))?;
     let challenge = requested.card_challenge.unwrap_or_default();
     let pending = PendingProof {
-        user_id: challenge
-            .user_id
-            .chars()
-            .take(crate::user::flow::USER_ID_CHARS_MAX)
-            .collect(),
+        user_id: crate::user::flow::as_typed(v.field("user_id")),
         card_url: card_url(Some(challenge)),
         code: String::new(),
     };
@@ -119,8 +115,11 @@ async fn begin(
         ..Default::default()
     };
     let begun = v.call(request).await?;
+    // A passkey needs no typed name, and a node of an earlier release returns only the id.
+    let mut names = [user_id, &begun.user_name].into_iter();
+    let name = names.find(|name| !name.is_empty());
     Ok(PendingReset {
-        user_id: begun.user_id,
+        user_id: name.unwrap_or(&begun.user_id).to_owned(),
         token: begun.reset_token,
     })
 }

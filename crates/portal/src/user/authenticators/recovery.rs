@@ -108,11 +108,7 @@ pub(in crate::user) async fn begin(v: Visit) -> Reply {
         kind: EnrolmentKind::Recovery {
             codes_left: begun.codes_left_count,
         },
-        user_id: user_id
-            .trim()
-            .chars()
-            .take(crate::user::flow::USER_ID_CHARS_MAX)
-            .collect(),
+        user_id: crate::user::flow::as_typed(&user_id),
         authenticator: initiation.authenticator.map(Into::into),
         by_mail,
         deadline: initiation.expire_time.map(|at| at.seconds),
@@ -162,8 +158,10 @@ pub(in crate::user) async fn show_codes(v: &Visit, flow: &Flow, new: &NewCodes) 
     if new.codes.is_empty() {
         return leave_codes(v, flow, new).await;
     }
-    if !new.after_setup && v.login().await?.user_id() != new.user_id {
-        return Err(Failure::NotFound);
+    if !new.after_setup {
+        v.login().await?;
+        let own = v.login_cookie().filter(|own| own.has_name(&new.user_id));
+        own.ok_or(Failure::NotFound)?;
     }
     let p = AuthenticatorTexts::get(v.language());
     if !v.query("download").is_empty() {

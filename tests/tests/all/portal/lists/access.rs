@@ -1,4 +1,4 @@
-//! Tests the console's access review, and measures the access report.
+//! Tests the console's page of the access report, and measures the access report.
 
 use std::time::Instant;
 
