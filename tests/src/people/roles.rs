@@ -84,6 +84,50 @@ impl Cluster {
         Ok(made?.name)
     }
 
+    /// Submits the confirmation of the person's present roles and status.
+    ///
+    /// # Errors
+    /// If the request is rejected.
+    ///
+    /// # Panics
+    /// If the review does not list the person.
+    pub async fn submit_access_review(
+        &self,
+        maker: &Token,
+        person: &Person,
+    ) -> Result<String, Status> {
+        let by = Admin::Token(maker);
+        let message = admin::ListAccountReviewsRequest {
+            parent: format!("participants/{}", person.participant),
+            ..Default::default()
+        };
+        let listed = call(&by.endpoints(self), |channel| {
+            let message = by.request(message.clone());
+            let mut client = ChangeRequestServiceClient::new(channel);
+            async move { client.list_account_reviews(message).await }
+        })
+        .await?;
+        let mut all = listed.account_reviews.into_iter();
+        let own = all.find(|one| one.account.as_ref().unwrap().user_id == person.id);
+        let message = admin::CreateConfirmationRequestsRequest {
+            request_id: self.id(),
+            rows: vec![admin::ConfirmationRow {
+                account: person.resource(),
+                access_etag: own.unwrap().access_etag,
+            }],
+            reason: "quarterly".to_owned(),
+            client_address: by.address(),
+            validate_only: false,
+        };
+        let made = call(&by.endpoints(self), |channel| {
+            let message = by.request(message.clone());
+            let mut client = ChangeRequestServiceClient::new(channel);
+            async move { client.create_confirmation_requests(message).await }
+        })
+        .await;
+        Ok(made?.name)
+    }
+
     /// Requests the person's leaving date as a batch.
     ///
     /// # Panics

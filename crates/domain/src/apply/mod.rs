@@ -25,7 +25,7 @@ use crate::auth::token::TokenId;
 use crate::auth::{change, initiation, login, token};
 use crate::auth::{migration, revocation};
 use crate::directory::participant;
-use crate::directory::{account, change_request, notice};
+use crate::directory::{access_review, account, change_request, notice};
 use crate::drill::keeping_missed;
 use crate::line::{LineId, LogId};
 use crate::primitives::digest::Digest;
@@ -198,6 +198,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         effect.events.extend(withdrawals);
         session::shadow::cancel_for_real_work(state, &context, &mut effect);
         state.erase_some();
+        access_review::follow_policy(state);
         endings.end_client_logins(state);
         if let Some(before) = access {
             before.compare(state, &context, command, &mut effect);

@@ -141,6 +141,10 @@ pub enum Kind {
     /// An operation that removed access was dropped from the review queue before a second person
     /// reviewed it.
     ActUnreviewed,
+    /// Two people confirmed an account's roles and status in an access review.
+    AccessConfirmed,
+    /// An administrator was reminded of the firm's access review.
+    AccessReviewDue,
     /// A login was started.
     LoginBegun,
     /// A code was sent again.
@@ -367,6 +371,7 @@ impl Kind {
             | Self::ChangeRequested
             | Self::ChangeRejected
             | Self::ChangeWithdrawn
+            | Self::AccessConfirmed
             | Self::MethodsSet
             | Self::EnrolmentSet
             | Self::Initiated
@@ -430,6 +435,7 @@ impl Kind {
             | Self::TokensEnded
             | Self::ActReviewed
             | Self::ActUnreviewed
+            | Self::AccessReviewDue
             | Self::LoginBegun
             | Self::CodeResent
             | Self::CodeMailed

@@ -1,5 +1,6 @@
-//! The directory: participants, their accounts, change requests and notices.
+//! The directory: participants, their accounts, change requests, access reviews and notices.
 
+pub mod access_review;
 pub mod account;
 pub mod change_request;
 pub mod notice;

@@ -168,6 +168,7 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::AdditionBegun,
     Kind::Repeated,
     Kind::RemindersSent,
+    Kind::AccessReviewDue,
     Kind::ForgottenTold,
     Kind::NoticeSent,
     Kind::NoticeGivenUp,
@@ -287,15 +288,16 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         status,
         card,
         otp,
-        attempts: _,          // A login changes it.
-        passwords_set: _,     // Reflected in the passwords' versions.
-        last_login: _,        // A login changes it.
-        taken_at: _,          // Only the time of another change.
-        transfer: _,          // Changes only with an initiation or a deletion.
-        last_counters: _,     // Set only by a deletion.
-        lost: _,              // Only the reason for another change.
-        suspensions: _,       // Only the reasons for the status.
-        import: _,            // Never changes.
+        attempts: _,      // A login changes it.
+        passwords_set: _, // Reflected in the passwords' versions.
+        last_login: _,    // A login changes it.
+        taken_at: _,      // Only the time of another change.
+        transfer: _,      // Changes only with an initiation or a deletion.
+        last_counters: _, // Set only by a deletion.
+        lost: _,          // Only the reason for another change.
+        suspensions: _,   // Only the reasons for the status.
+        import: _,        // Never changes.
+        review,
         refused_passwords: _, // Changes only with a password.
         subject,
         roles,
@@ -349,7 +351,7 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         participant,
         class,
         title,
-        (status, leaving),
+        (status, leaving, review),
         methods,
         email,
         card,

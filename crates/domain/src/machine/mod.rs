@@ -45,7 +45,11 @@ pub(crate) fn check_fits(act: &Act, class: Class) -> Result<(), Rejection> {
         | Act::ResetChannel
         | Act::ResetBoth
         | Act::AllowMethod(_) => (true, false),
-        Act::Resume | Act::Delete | Act::GrantRole(_) | Act::SetLeavingDate(_) => (false, false),
+        Act::Resume
+        | Act::Delete
+        | Act::GrantRole(_)
+        | Act::SetLeavingDate(_)
+        | Act::ConfirmAccess(_) => (false, false),
     };
     if is_for_people {
         check_is_person(class)?;

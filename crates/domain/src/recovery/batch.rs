@@ -197,6 +197,8 @@ fn put_account(state: &mut State, mut account: Account, approval: &Retired) -> E
         otp.inventory.recovery = None;
     }
     account.taken_at = Some(approval.at);
+    // The backup's confirmation may be of other roles, or from a history that was dropped since.
+    account.review = crate::directory::access_review::ReviewMark::for_new_account(state);
     state.short_lived.tokens.end_for_account(&account.id);
     state.put_account(account.clone());
     state.outbox.note_only(&account, notice::Kind::Recovered);

@@ -18,6 +18,7 @@ use crate::auth::factor::Channel;
 use crate::auth::login::Unknown;
 use crate::auth::migration::{Methods, Migration, ParticipantTerms, Switch};
 use crate::auth::totp;
+use crate::directory::access_review;
 use crate::directory::account::Account;
 use crate::line::{self, LineId};
 use crate::primitives::time::UnixMs;
@@ -70,6 +71,7 @@ impl ClockRepair {
         Retention::update(state, |retention| retention.repair_clock(self.to));
         self.repair_accounts(state, ahead_ms);
         self.repair_unknown_ids(state, ahead_ms);
+        access_review::repair_clock(state, self.to);
         if state.rules().judges_switches_by_effect() {
             self.repair_switches(state, from);
         }

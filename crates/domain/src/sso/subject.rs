@@ -82,6 +82,7 @@ pub(crate) fn put_new_account(state: &mut State, mut account: Account) {
         .has_subject_ids()
         .then(|| SubjectId::derive(&origin));
     account.subject = account.subject.or(subject);
+    account.review = crate::directory::access_review::ReviewMark::for_new_account(state);
     state.put_account(account);
 }
 

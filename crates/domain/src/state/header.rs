@@ -88,6 +88,9 @@ pub struct Header {
     /// The retention of audit records. Read it with `Retention::from_state`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Arc<audit::retention::Retention>>,
+    /// Since when the policy has had an interval for access reviews.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access_reviews_since: Option<UnixMs>,
     /// Set if tokens stayed valid across the last promotion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_tokens: Option<KeptTokens>,
@@ -150,6 +153,7 @@ impl Header {
             withdrawn: None,
             outages_until: None,
             retention: None,
+            access_reviews_since: None,
             kept_tokens: None,
             first_cluster: None,
             recovery_generation: 0,

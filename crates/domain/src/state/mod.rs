@@ -36,6 +36,7 @@ use crate::auth::migration::{Migration, ParticipantTerms, Proposal};
 use crate::auth::revocation;
 use crate::auth::token::Tokens;
 use crate::auth::used_steps::UsedStep;
+use crate::directory::access_review::ReviewIndex;
 use crate::directory::account::Account;
 use crate::directory::account::review::Review;
 use crate::directory::change_request::ChangeRequests;
@@ -83,6 +84,7 @@ pub struct State {
     pub(crate) by_name: OrdMap<Digest, AccountId>,
     pub(crate) subjects: SubjectIndex,
     pub(crate) machines: MachineIndex,
+    pub(crate) review_index: ReviewIndex,
     /// The owner of each passkey, by `passkey::index_key`.
     pub(crate) by_passkey: OrdMap<Digest, AccountId>,
     pub(crate) imported_passkeys: usize,
@@ -142,6 +144,7 @@ impl State {
             by_name: OrdMap::new(),
             subjects: SubjectIndex::default(),
             machines: MachineIndex::default(),
+            review_index: ReviewIndex::default(),
             by_passkey: OrdMap::new(),
             imported_passkeys: 0,
             written_accounts: None,

@@ -360,6 +360,7 @@ impl State {
             self.by_name.extend(names.map(|name| (name, id.clone())));
             self.subjects.add(stored);
         }
+        self.review_index.update(former.as_deref(), stored);
         if stored.class == Class::Machine {
             self.machines.update(former.as_deref(), stored);
         }

@@ -160,6 +160,7 @@ impl State {
             by_card: _,           // An index of `accounts`.
             leavers: _,           // An index of `accounts`.
             machines: _,          // An index of `accounts`.
+            review_index: _,      // An index of `accounts`.
             by_name: _,           // An index of `accounts`.
             subjects: _,          // An index of `accounts`.
             imported_passkeys: _, // A count of `accounts`.

@@ -9,14 +9,18 @@ use data_encoding::HEXLOWER;
 use domain::Digest;
 use sha2::{Digest as _, Sha256};
 
-/// The first row. Excel reads the file as UTF-8 only with a byte order mark.
-pub const HEADER: &str = "\u{feff}type,value,user_id,name,participant,status,blocked,since,\
-                          requested_by,approved_by,event,record\r\n";
-/// The first row of the view with one row for each person. It has as many columns as `HEADER`, so
-/// that every release verifies both views.
-pub const PERSON_HEADER: &str = "\u{feff}type,value,user_id,name,participant,status,since,methods,\
-                                 roles,login_name,second_login_name,leaving_date\r\n";
-/// Ends a row that has only a type and a value.
+/// The first columns. Excel reads the file as UTF-8 only with a byte order mark.
+pub const COLUMNS: &str = "\u{feff}type,value,user_id,name,participant,status,blocked,since,\
+                           requested_by,approved_by,event,record";
+/// The same for the view with one row for each person.
+pub const PERSON_COLUMNS: &str = "\u{feff}type,value,user_id,name,participant,status,since,methods,\
+                                  roles,login_name,second_login_name,leaving_date";
+/// The columns that follow in both views.
+pub const REVIEW_COLUMNS: &str = ",last_review,reviewed_by,review_approved_by";
+/// The last column of a report of the present.
+pub const LOGIN_COLUMN: &str = ",last_login";
+/// Ends a row that has only a type and a value. Such a row keeps twelve cells, because older releases
+/// would report any other signature row as forged.
 pub const PADDING: &str = ",,,,,,,,,,\r\n";
 const SIGNATURE: &str = "signature,";
 const LINE_BYTES_MAX: u64 = 8_192;

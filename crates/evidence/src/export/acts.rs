@@ -17,7 +17,8 @@ use domain::{Digest, LogId, ParticipantId, UnixMs};
 use crate::detail::{authorises, standing_order};
 
 /// Record kinds that must directly follow the approval of a change request, in the same log entry.
-const NEEDS_CHANGE_REQUEST: [Kind; 8] = [
+const NEEDS_CHANGE_REQUEST: [Kind; 9] = [
+    Kind::AccessConfirmed,
     Kind::AccountCreated,
     Kind::AccountResumed,
     Kind::AccountUnlocked,

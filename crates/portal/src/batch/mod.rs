@@ -5,7 +5,10 @@
 pub(crate) mod codes;
 pub(crate) mod suspension;
 
-use proto::admin::v1::{ChangeRequest, ChangeRequestState, ListChangeRequestsRequest};
+use proto::admin::v1::change_act::Act;
+use proto::admin::v1::{
+    AccessConfirmation, ChangeRequest, ChangeRequestState, ListChangeRequestsRequest,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::i18n::ConsoleTexts;
@@ -34,10 +37,21 @@ pub(crate) fn is_open(request: &ChangeRequest) -> bool {
     request.state() == ChangeRequestState::Open
 }
 
-/// The names of the requests that the reader could approve.
+/// Returns the access that the request confirms, if it is part of an access review.
+pub(crate) fn confirmation(request: &ChangeRequest) -> Option<&AccessConfirmation> {
+    let Act::ConfirmAccess(access) = request.act.as_ref()?.act.as_ref()? else {
+        return None;
+    };
+    Some(access)
+}
+
+/// The names of the requests that the reader could approve. They include a review's changed accounts,
+/// which the cluster leaves out, so that a change during the step-up does not waste it.
 pub(crate) fn approvable(batch: &[ChangeRequest]) -> Vec<String> {
     let open = batch.iter().filter(|it| is_open(it));
-    let approvable = open.filter(|it| it.approval_refusal.is_empty());
+    let approvable = open.filter(|it| {
+        it.approval_refusal.is_empty() || confirmation(it).is_some_and(|one| one.left_out)
+    });
     approvable.map(|it| it.name.clone()).collect()
 }
 

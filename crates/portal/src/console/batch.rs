@@ -29,6 +29,9 @@ struct BatchPage<'a> {
 pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
     let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
     let requests = batch::read(&v, &login, &id).await?;
+    if requests.first().and_then(batch::confirmation).is_some() {
+        return super::access_review::check::show(&v, &login, &requests).await;
+    }
     let rows = requests.iter().map(|it| RequestView::new(&v, t, it));
     let rows: Vec<_> = rows.collect();
     let (first, request) = rows

@@ -2,6 +2,7 @@
 //!
 //! Every call carries the administrator's own token, so the cluster decides what is allowed.
 
+mod access_review;
 mod accounts;
 mod actions;
 mod audit;
@@ -68,6 +69,7 @@ pub(crate) fn routes() -> Router {
         )
         .route("/dms/readiness.csv", get(readiness::download))
         .route("/dms/missing-email.csv", get(readiness::download_missing))
+        .merge(access_review::routes())
         .route("/dms/audit", get(audit::list))
         .route("/dms/audit.csv", get(audit::download))
         .route(audit::access::PATH, get(audit::access::show))

@@ -136,6 +136,7 @@ impl<'a> RequestView<'a> {
             sets_leaving_date: matches!(act, Some(Act::SetLeavingDate(_))),
             batch_title: match act {
                 Some(Act::GrantRole(_)) => t.role_batch,
+                Some(Act::ConfirmAccess(_)) => v.common().nav_access_review,
                 Some(Act::Create(_)) => t.joiner_batch,
                 Some(Act::SetLeavingDate(_)) => t.leaver_batch,
                 _ => t.batch,
@@ -210,6 +211,10 @@ fn describe(
                 or_none(&held.join(", ")),
                 format!("+ {}", describe_key(t, key)),
             )
+        }
+        Some(Act::ConfirmAccess(access)) => {
+            let roles = or_none(&access.roles.join(", "));
+            texts(v.common().nav_access_review, &roles, &roles)
         }
         None => texts(t.request, "", ""),
     }
@@ -311,6 +316,10 @@ pub(super) async fn list(v: Visit) -> Reply {
 pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
     let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
     let request = get_request(&v, &login, &id).await?;
+    // Only the review's page shows the removals that an approval also reviews.
+    if crate::batch::confirmation(&request).is_some() {
+        return Ok(v.redirect(&super::access_review::batch_url(&request.name)));
+    }
     let page = RequestPage {
         v: &v,
         t,

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use proto::auth::v1::Text;
 use serde::Deserialize;
 pub(crate) use texts::{
-    AuthenticatorTexts, ConsoleTexts, EventTexts, HoldTexts, ListTexts, SsoTexts, StatusTexts,
-    UserTexts,
+    AuthenticatorTexts, ConsoleTexts, EventTexts, HoldTexts, ListTexts, ReviewTexts, SsoTexts,
+    StatusTexts, UserTexts,
 };
 use texts::{CHINESE, ENGLISH};
 pub use texts::{CommonTexts, Language, Languages};

@@ -24,6 +24,7 @@ const PAGES: &[(&str, &str)] = pages![
     "operate/monitoring.md",
     "operate/operations.md",
     "operate/timetable.md",
+    "rules/access-reviews.md",
     "rules/accounts.md",
     "rules/key-custody.md",
     "rules/removed-access.md",

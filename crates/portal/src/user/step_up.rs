@@ -219,13 +219,15 @@ async fn approve(v: &Visit, login: &Login, name: &str) -> Result<Notice, Failure
 
 async fn approve_batch(v: &Visit, login: &Login, shown: &Shown) -> Result<Notice, Failure> {
     let names = shown.names(v, login).await?;
-    let text = ConsoleTexts::get(v.language()).batch_approved(&names.len().to_string());
+    let count = names.len();
     let request = DecideChangeRequestsRequest {
         names,
         state: ChangeRequestState::Approved.into(),
         ..Default::default()
     };
-    v.call_as(&login.token, request).await?;
+    let decided = v.call_as(&login.token, request).await?;
+    let count = count.saturating_sub(decided.left_out_accounts.len());
+    let text = ConsoleTexts::get(v.language()).batch_approved(&count.to_string());
     Ok(Notice::new(Tone::Good, &text))
 }
 

@@ -100,6 +100,7 @@ pub(super) fn console_sections(
         ("/dms/help", texts.nav_help),
         ("/dms/requests", texts.nav_requests),
         ("/dms/reviews", texts.nav_reviews),
+        (super::ACCESS_REVIEW_PATH, texts.nav_access_review),
         ("/dms/readiness", texts.nav_readiness),
         ("/dms/audit", texts.nav_audit),
         ("/dms/account", texts.nav_account),

@@ -34,6 +34,6 @@ pub(crate) use middleware::{
 };
 pub(crate) use session::{Area, LOGIN_SCOPE, Login, LoginCookie};
 pub(crate) use site::Site;
-pub(crate) use upload::{UPLOAD_PATH, read_form, uploaded_file};
+pub(crate) use upload::{ACCESS_REVIEW_PATH, UPLOAD_PATH, read_form, uploaded_file};
 pub use visit::Visit;
 pub use waiting::WaitingRoom;

@@ -15,6 +15,8 @@ pub(crate) const UPLOAD_PATH: &str = "/dms/requests/upload";
 const UPLOAD_BYTES_MAX: usize = 1024 * 1024;
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 const FORM_BYTES_MAX: usize = 16 * 1024;
+/// Its forms name up to 500 accounts.
+pub(crate) const ACCESS_REVIEW_PATH: &str = "/dms/access-review";
 /// A step of a flow may carry a new passkey with its certificates.
 const FLOW_FORM_BYTES_MAX: usize = 48 * 1024;
 const FORM_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,6 +28,9 @@ pub(crate) async fn read_form(request: &Parts, body: Body) -> Option<Bytes> {
     let (bytes_max, limit) = match is_upload {
         true => (UPLOAD_BYTES_MAX, UPLOAD_TIMEOUT),
         false if request.uri.path().contains("/continue/") => (FLOW_FORM_BYTES_MAX, FORM_TIMEOUT),
+        false if request.uri.path().starts_with(ACCESS_REVIEW_PATH) => {
+            (FLOW_FORM_BYTES_MAX, FORM_TIMEOUT)
+        }
         false => (FORM_BYTES_MAX, FORM_TIMEOUT),
     };
     let body = tokio::time::timeout(limit, to_bytes(body, bytes_max));

@@ -230,6 +230,9 @@ catalogue! {
     /// Removals of access await review by a second person.
     ReviewPending = "REVIEW_PENDING", "status",
         "docs/operate/operations.md#removing-access";
+    /// A participant's access review is late.
+    AccessReviewOverdue = "ACCESS_REVIEW_OVERDUE", "status",
+        "docs/rules/access-reviews.md#a-late-review";
     /// A participant has accounts, but no active administrator.
     AdministratorMissing = "ADMINISTRATOR_MISSING", "status",
         "docs/operate/findings.md#a-firm-without-an-administrator";

@@ -134,6 +134,7 @@ pub(crate) mod tests {
             lost: Default::default(),
             suspensions: Vec::new(),
             import: None,
+            review: None,
             refused_passwords: Vec::new(),
             transfer: None,
             methods: Default::default(),

@@ -88,6 +88,8 @@ impl Notice {
             | Kind::KeyRemoved(_)
             | Kind::KeyExpiring(..) => t.subject_machine,
             Kind::RequestsWaiting => t.subject_requests,
+            Kind::AccessReviewDue(_, false) => t.subject_review_due,
+            Kind::AccessReviewDue(_, true) => t.subject_review_overdue,
             Kind::Reminder => t.subject_reminder,
             Kind::Welcome => t.subject_welcome,
             Kind::CredentialsImported => t.subject_moved,
@@ -131,7 +133,10 @@ impl Notice {
         let event = lines.join("\n");
         let needs_no_warning = matches!(
             self.notice.kind,
-            Kind::NotCarriedForward { .. } | Kind::Reminder | Kind::RequestsWaiting
+            Kind::NotCarriedForward { .. }
+                | Kind::Reminder
+                | Kind::RequestsWaiting
+                | Kind::AccessReviewDue(..)
         ) || matches!(&self.notice.kind, Kind::Machine(_, about) if matches!(**about, Kind::KeyExpiring(..)));
         let contact = match needs_no_warning {
             true => t.questions(support),
@@ -206,6 +211,8 @@ fn describe(t: &NoticeTexts, kind: &Kind, zone: &Zone) -> String {
         Kind::OwnPasswordReset => t.own_password_reset,
         Kind::ColleagueResetPassword(person) => return t.colleague_reset_password(person.as_str()),
         Kind::RequestsWaiting => t.requests_waiting,
+        Kind::AccessReviewDue(day, false) => return t.review_due(&day.to_string()),
+        Kind::AccessReviewDue(day, true) => return t.review_overdue(&day.to_string()),
         Kind::SuspiciousAttempts => t.suspicious_attempts,
         Kind::Locked => t.locked,
         Kind::PasswordConfirmed(reader) => return t.password_confirmed(&reader.to_string()),

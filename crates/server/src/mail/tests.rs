@@ -259,6 +259,8 @@ fn kinds() -> Vec<Kind> {
         Kind::LoginNextStep(domain::directory::notice::next_step::NextStep::SetUpAuthenticator),
         Kind::RequestsWaiting,
         Kind::AuthenticatorAdded(ChannelKind::Passkey),
+        Kind::AccessReviewDue("2023-06-30".parse().unwrap(), false),
+        Kind::AccessReviewDue("2023-06-01".parse().unwrap(), true),
         Kind::AuthenticatorRemoved(ChannelKind::Authenticator),
         Kind::AuthenticatorRenamed(ChannelKind::Email),
         Kind::RecoveryCodesCreated,

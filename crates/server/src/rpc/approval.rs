@@ -149,10 +149,15 @@ fn stored(state: &State, now: UnixMs) -> Vec<Entry> {
     let takes_requests = !is_main || state.header().paused_for.is_none();
     let requests = state.change_requests().iter();
     let requests = requests.filter(|request| takes_requests && request.open(now));
+    let mut reviews = std::collections::BTreeSet::new();
     let requests = requests.filter_map(|request| {
         let By::Operator(maker) = &request.maker else {
             return None;
         };
+        // One request stands for an access review, which may have hundreds.
+        if request.is_confirmation() {
+            reviews.insert(request.batch()).then_some(())?;
+        }
         Some(Entry {
             about: format!("change request {}", request.id),
             act: request.approved_as(),

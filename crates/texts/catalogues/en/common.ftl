@@ -33,6 +33,7 @@ common-show = Show
 common-hide = Hide
 common-home = Go to the start page
 common-nav-account = My account
+common-nav-access-review = Access review
 common-nav-machines = Machines
 common-nav-users = Users
 common-nav-help = Login help

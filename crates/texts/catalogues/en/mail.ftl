@@ -61,6 +61,8 @@ notice-subject-held = Some of your access is on hold
 notice-subject-discarded = A change was discarded
 notice-subject-stolen = Your account was reported stolen
 notice-subject-requests = Requests are waiting for you
+notice-subject-review-due = Your firm's access review is due
+notice-subject-review-overdue = Your firm's access review is overdue
 notice-subject-reminder = Set up two-factor authentication
 notice-subject-welcome = Welcome: set up your account
 notice-subject-added = An authenticator was added
@@ -136,6 +138,8 @@ notice-recovery-codes-created =
     New recovery codes were created for your account. Any earlier ones no longer work.
     If it was not you, ask your administrator or support to report your account as stolen.
 notice-requests-waiting = Another administrator of your firm has made requests that need your approval. Log in as an administrator, and open "Requests".
+notice-review-due = Your firm's access review is due by { $day }. Log in as an administrator, and open "Access review". One administrator submits it, and another approves it.
+notice-review-overdue = Your firm's access review was due by { $day }, and is not finished. Nobody has lost access because of this. Log in as an administrator, and open "Access review". One administrator submits it, and another approves it.
 notice-suspicious-attempts = There were several failed attempts to log in to your account.
 notice-locked = Your password or your codes were locked after too many failed logins. Ask your administrator to unlock the password or reset your authenticators. Wrong codes do not lock a passkey.
 notice-password-confirmed = A look-up by { $reader } showed that a failed or unfinished login to your account had the right password. Your password itself was not shown. If that login was not yours, change your password now.

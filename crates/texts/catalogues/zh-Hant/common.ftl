@@ -31,6 +31,7 @@ common-show = 顯示
 common-hide = 隱藏
 common-home = 返回首頁
 common-nav-account = 我的帳戶
+common-nav-access-review = 存取權限覆核
 common-nav-machines = 機器帳戶
 common-nav-users = 用戶
 common-nav-help = 登入支援

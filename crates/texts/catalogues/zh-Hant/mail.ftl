@@ -46,6 +46,8 @@ notice-subject-held = 帳戶待覆核通知
 notice-subject-discarded = 變更已被捨棄
 notice-subject-stolen = 帳戶被盜用通知
 notice-subject-requests = 有申請待你審批
+notice-subject-review-due = 貴公司的存取權限覆核即將到期
+notice-subject-review-overdue = 貴公司的存取權限覆核已逾期
 notice-subject-reminder = 請設定雙重身份驗證
 notice-subject-welcome = 歡迎：請設定你的帳戶
 notice-subject-added = 新增驗證器通知
@@ -121,6 +123,8 @@ notice-recovery-codes-created =
     你的帳戶已建立新的復原碼，原有的復原碼已失效。
     如非你本人所為，請要求管理員或支援人員報告帳戶被盜用。
 notice-requests-waiting = 貴公司另一位管理員提交了須由你審批的申請。請以管理員身份登入，然後開啟「申請」。
+notice-review-due = 貴公司須於 { $day } 或之前完成存取權限覆核。請以管理員身份登入，然後開啟「存取權限覆核」。覆核由一位管理員提交，再由另一位批准。
+notice-review-overdue = 貴公司原須於 { $day } 或之前完成存取權限覆核，但至今尚未完成。沒有人因此失去存取權。請以管理員身份登入，然後開啟「存取權限覆核」。覆核由一位管理員提交，再由另一位批准。
 notice-suspicious-attempts = 有人多次嘗試登入你的帳戶但未能成功。
 notice-locked = 由於登入失敗次數過多，你的密碼或驗證碼已被鎖定。請聯絡管理員解鎖密碼或重設驗證器。輸入錯誤的驗證碼不會鎖定通行密鑰。
 notice-password-confirmed = { $reader } 的查詢顯示，你的帳戶有一次失敗或未完成的登入使用了正確的密碼。查詢不會顯示密碼本身。如該次登入並非由你進行，請立即更改密碼。

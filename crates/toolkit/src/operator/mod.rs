@@ -362,6 +362,18 @@ impl Operator {
         self.signer.sign(act, seen)
     }
 
+    /// Like `sign`, for one of many operations that the caller has printed as a table.
+    ///
+    /// # Errors
+    /// If the key cannot be used.
+    pub fn sign_shown(
+        &self,
+        act: &domain::access::approval::Act,
+        seen: &LinePosition,
+    ) -> Result<proto::approval::v1::Approval, Failure> {
+        self.signer.sign(act, seen)
+    }
+
     /// Directs every request to [`header::MAIN`] or [`header::BRANCH`]. Nodes accept that only for
     /// removals of access, and for the reads that find their targets.
     #[must_use]

@@ -78,6 +78,21 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
             };
             Recorded(message.encode_to_vec())
         }
+        "admin.v1.ChangeRequestService/ListAccessReviews" => {
+            let message = admin::ListAccessReviewsRequest {
+                parent: all,
+                ..Default::default()
+            };
+            NotRecorded(message.encode_to_vec())
+        }
+        "admin.v1.ChangeRequestService/ListAccountReviews" => {
+            let message = admin::ListAccountReviewsRequest {
+                parent: all,
+                administrators: true,
+                ..Default::default()
+            };
+            Recorded(message.encode_to_vec())
+        }
         "admin.v1.ChangeRequestService/ListActReviews" => {
             let parent = all;
             let message = admin::ListActReviewsRequest {

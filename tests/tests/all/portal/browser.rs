@@ -111,7 +111,8 @@ impl Browser {
             if page.status != 303 || !page.header("location").starts_with('/') {
                 return page;
             }
-            page = self.send(page.header("location"), "", None).await;
+            let url = page.header("location").split('#').next().unwrap();
+            page = self.send(url, "", None).await;
         }
         panic!("too many redirects: {page:#?}");
     }

@@ -9,6 +9,7 @@ pub(crate) mod must_repeat;
 mod opening;
 pub(crate) mod requirements;
 pub(crate) mod resume;
+mod reviews;
 pub(crate) mod shadow;
 pub(crate) mod unplanned;
 pub(crate) mod writes;

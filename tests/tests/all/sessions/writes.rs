@@ -6,12 +6,11 @@ use client::{request, request_as};
 use drill::scenario::at;
 use proto::account::v1::{Channel as OtpChannel, Method};
 use proto::admin::v1::change_act::Act;
-use proto::admin::v1::{ActReviewState, NewAccount, ParticipantState, Plain};
+use proto::admin::v1::{NewAccount, ParticipantState, Plain};
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{EndOwnTokensRequest, ListOwnTokensRequest, ResendCodeRequest};
-use proto::line::v1::CarryForward;
 use proto::operator::v1::Answer;
 use proto::token::v1::BatchIntrospectTokensRequest;
 use proto::token::v1::IntrospectTokenRequest;
@@ -411,18 +410,11 @@ async fn call_in_session_2(cluster: &Cluster, path: &str, leftovers: &mut Branch
             leftovers.tokens.extend([maker, checker]);
         }
         "admin.v1.ChangeRequestService/ReviewAct" => {
-            let maker = cluster.with_card(&CHEUNG).await;
-            let checker = cluster.with_card(&SIT).await;
-            let ended = cluster.with_card(&CHAN).await;
-            cluster.end_tokens_of(&maker, &CHAN).await.unwrap();
-            let by = Admin::Token(&checker);
-            let waiting = ActReviewState::Waiting;
-            let reviews = cluster.acts_to_review(by, "C00001", waiting).await.unwrap();
-            let operation = reviews.last().unwrap();
-            assert_eq!(operation.account, CHAN.resource());
-            let reviewed = cluster.review(by, &operation.name, false).await.unwrap();
-            assert_eq!(reviewed.carry_forward(), CarryForward::DiscardedAtRollover);
-            leftovers.tokens.extend([maker, checker, ended]);
+            let tokens = Box::pin(super::reviews::review_removal(cluster)).await;
+            leftovers.tokens.extend(tokens);
+        }
+        "admin.v1.ChangeRequestService/CreateConfirmationRequests" => {
+            Box::pin(super::reviews::access_review_is_refused(cluster)).await;
         }
         "admin.v1.AccountService/RemoveMachineKey" => super::machines::remove_key(cluster).await,
         "admin.v1.AccountService/IssueActivationCode" => {

@@ -167,6 +167,7 @@ fn request(found: &ChangeRequest) -> String {
         Change::AllowMethod(allowed) => format!("allow {}", method(allowed)),
         Change::GrantRole(role) => format!("grant the role {role}"),
         Change::AddKey(key) => format!("add the key {}", describe_key(key)),
+        Change::ConfirmAccess(access) => format!("confirm the access: {}", access.describe()),
         Change::SetLeavingDate(Some(day)) => format!("set the leaving date {day}"),
         Change::SetLeavingDate(None) => "clear the leaving date".to_owned(),
     };

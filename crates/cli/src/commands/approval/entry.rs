@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use domain::access::approval::{Act, tally};
+use domain::directory::change_request::ChangeRequest;
 use domain::directory::participant::ParticipantChange;
 use domain::primitives::encoding;
 use futures::StreamExt as _;
@@ -91,6 +92,14 @@ impl Entry {
         text.push_str(&row("asked by", &asked_by));
         text.push_str(&row("why", why));
         text.push_str(&row("until", &wire::local(listed.expire_time.as_ref())));
+        if let Act::ChangeRequest(id, ..) = &self.act
+            && encoding::decode::<ChangeRequest>(&listed.content)
+                .is_ok_and(|it| it.is_confirmation())
+        {
+            let all =
+                format!("one account of an access review; for all: tidemark request approve {id}");
+            text.push_str(&row("confirms", &all));
+        }
         if let Some(count) = self.erased_accounts() {
             let accounts = if count == 1 { "account" } else { "accounts" };
             text.push_str(&row(

@@ -5,6 +5,7 @@ pub mod login;
 pub mod method;
 pub mod participant;
 pub mod request;
+mod reviewed;
 pub mod revocation;
 mod suspension;
 pub mod token;

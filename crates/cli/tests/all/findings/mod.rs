@@ -1,5 +1,6 @@
 //! Causes each finding on real processes, takes the step that `status` prints, and sees it go.
 
+mod access_review;
 mod callers;
 mod doctor;
 mod drills;

@@ -114,6 +114,7 @@ pub(crate) fn encrypted_values<'a>(
         by_card: _,           // An index.
         leavers: _,           // An index.
         machines: _,          // An index.
+        review_index: _,      // An index.
         by_name: _,           // An index of `accounts`.
         subjects: _,          // An index of `accounts`.
         imported_passkeys: _, // A count of `accounts`.
@@ -203,6 +204,7 @@ pub(crate) fn account_secrets(
         lost: _,          // Kinds of credentials.
         suspensions: _,   // Reasons.
         import: _,        // A time.
+        review: _,        // Directory data.
         keys: _,          // Public.
         refused_passwords,
     } = account;
@@ -392,6 +394,7 @@ pub(crate) fn requested_card_verifier(act: &Act) -> Option<&Ciphertext> {
         | Act::AllowMethod(_)
         | Act::SetLeavingDate(_)
         | Act::AddKey(_)
+        | Act::ConfirmAccess(_)
         | Act::GrantRole(_) => None,
     }
 }
@@ -537,6 +540,7 @@ fn requested_card_verifier_mut(act: &mut Act) -> Option<&mut Ciphertext> {
         | Act::AllowMethod(_)
         | Act::SetLeavingDate(_)
         | Act::AddKey(_)
+        | Act::ConfirmAccess(_)
         | Act::GrantRole(_) => None,
     }
 }

@@ -253,6 +253,8 @@ behaviours! {
         carries_early_requests,
         /// The audit trail has a record of each outage that the nodes know of.
         records_outages,
+        /// Two people can confirm an account's roles and status, and firms are reminded to.
+        reviews_access,
         /// A firm can have machines. Their assertions have a floor, which rises where history is dropped.
         has_machines,
     }

@@ -20,6 +20,7 @@ use super::{Facts, Kind, Row, Verdict};
 use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::factor::{Card, ChannelKind, Method, Otp, Reset};
 use crate::auth::migration::{GoLive, Methods, Switch};
+use crate::directory::access_review::{LastReview, ReviewMark};
 use crate::directory::account::leaving::LeavingDate;
 use crate::directory::account::{Account, Status};
 use crate::machine::key::MachineKey;
@@ -65,6 +66,8 @@ pub enum AccessFact {
     PasswordReset,
     /// The method is switched off from the first time until the second.
     SwitchedOff(Method, UnixMs, Option<UnixMs>),
+    /// This is its last access review. It needs rules version 8.
+    Reviewed(Box<LastReview>),
 }
 
 /// The operation behind a change, and the people behind the operation.
@@ -183,6 +186,7 @@ struct AccessFields<'a> {
     roles: &'a BTreeSet<Role>,
     leaving: &'a Option<Box<LeavingDate>>,
     keys: &'a Option<Box<[MachineKey]>>,
+    review: &'a Option<Box<ReviewMark>>,
 }
 
 impl<'a> AccessFields<'a> {
@@ -196,6 +200,7 @@ impl<'a> AccessFields<'a> {
             roles,
             leaving,
             keys,
+            review,
             // These never change, and outlast a deletion.
             id: _,
             participant: _,
@@ -224,6 +229,7 @@ impl<'a> AccessFields<'a> {
             roles,
             leaving,
             keys,
+            review,
         }
     }
 }
@@ -257,7 +263,10 @@ fn add_account(facts: &mut impl Extend<AccessFact>, state: &State, account: &Acc
         roles,
         leaving,
         keys,
+        review,
     } = AccessFields::new(account);
+    let review = review.as_deref().and_then(ReviewMark::confirmation);
+    facts.extend(review.map(|one| AccessFact::Reviewed(Box::new(one.clone()))));
     facts.extend(status_facts(status).chain(switch_facts(*methods)));
     facts.extend(
         roles

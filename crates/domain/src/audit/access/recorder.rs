@@ -326,6 +326,7 @@ fn fit(event: &Event, fact: &AccessFact) -> u8 {
         | (AccessFact::SwitchedOff(..), Kind::MethodsSet, _)
         | (AccessFact::Leaves(_), Kind::LeavingDateSet, _)
         | (AccessFact::PasswordReset, Kind::PasswordReset, _)
+        | (AccessFact::Reviewed(_), Kind::AccessConfirmed, _)
         | (AccessFact::Held | AccessFact::OnHold(_), Kind::RemovalListed, _) => 3,
         (_, Kind::AccountCreated | Kind::AccountRecovered | Kind::AccountDeleted, _) => 2,
         (_, Kind::RoleGranted | Kind::RoleRemoved | Kind::RemovalListed, _) => 0,

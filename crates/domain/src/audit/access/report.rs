@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::replay::{DatedFact, PastFacts};
 use super::{AccessFact, Entitlement, Origin};
 use crate::auth::factor::{ChannelKind, Method};
+use crate::directory::access_review::LastReview;
 use crate::directory::account::{Account, Class};
 use crate::primitives::id::{AccountId, ParticipantId};
 use crate::primitives::time::UnixMs;
@@ -34,6 +35,8 @@ pub struct AccountAccess<'a> {
     pub lines: Vec<AccessLine>,
     /// The end of its leaving date at that time, with the date's origin.
     pub leaves: Option<(UnixMs, Option<Arc<Origin>>)>,
+    /// Its last access review at that time.
+    pub review: Option<LastReview>,
 }
 
 /// One thing that an account had.
@@ -47,6 +50,8 @@ pub struct AccessLine {
     pub blocked: Option<&'static str>,
     /// `None` if it is older than the records that were read.
     pub origin: Option<Arc<Origin>>,
+    /// Whether the last review covers it: the account, and each role that it has kept since.
+    pub is_reviewed: bool,
 }
 
 fn find<'a>(facts: &'a [DatedFact], wanted: &AccessFact) -> Option<&'a Option<Arc<Origin>>> {
@@ -125,7 +130,15 @@ impl AccessReport {
             value: value.to_owned(),
             blocked,
             origin: origin.clone(),
+            is_reviewed: kind == "account",
         };
+        let review = own.iter().find_map(|(fact, origin)| {
+            let AccessFact::Reviewed(review) = fact else {
+                return None;
+            };
+            Some((&**review, origin))
+        });
+        let sequence = |origin: &Option<Arc<Origin>>| origin.as_ref().map(|one| one.sequence);
         let mut lines = vec![
             line("account", class, None, created),
             line("status", status, None, &since),
@@ -140,7 +153,15 @@ impl AccessReport {
                 Entitlement::Authenticator(_, ChannelKind::Passkey, _) => ("method", "passkey"),
                 Entitlement::Role(role) => ("role", &*role.to_string()),
             };
-            lines.push(line(kind, value, self.blocked(one, [&own, &firm]), origin));
+            // A role that was removed and granted again is newer than the review.
+            let is_reviewed = review.is_some_and(|(review, reviewed)| {
+                matches!(one, Entitlement::Role(role) if review.roles.contains(role))
+                    && sequence(origin) <= sequence(reviewed)
+            });
+            lines.push(AccessLine {
+                is_reviewed,
+                ..line(kind, value, self.blocked(one, [&own, &firm]), origin)
+            });
         }
         let dates = own.iter().filter_map(|(fact, origin)| {
             let AccessFact::Leaves(at) = *fact else {
@@ -153,6 +174,7 @@ impl AccessReport {
             status,
             lines,
             leaves: dates.min_by_key(|(at, _)| *at),
+            review: review.map(|(review, _)| review.clone()),
         })
     }
 

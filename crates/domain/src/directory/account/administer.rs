@@ -15,6 +15,7 @@ use crate::auth::authenticator::{self, AuthenticatorId};
 use crate::auth::factor::Method;
 use crate::auth::migration::Switch;
 use crate::auth::token::{self, TokenId};
+use crate::directory::access_review;
 use crate::directory::participant::Participant;
 use crate::line::LineId;
 use crate::machine;
@@ -170,6 +171,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             Err(rejection) => reject_for_account(rejection, Event::new(Kind::TokensEnded), account),
         },
         Command::Review { act, token } => review::review(state, context, *act, token.as_ref()),
+        Command::RemindOfAccessReviews => access_review::remind::remind_due(state, context),
     }
 }
 

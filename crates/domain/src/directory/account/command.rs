@@ -170,6 +170,8 @@ pub enum Command {
         /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
     },
+    /// The leader reminds administrators of their access review. It needs rules version 8.
+    RemindOfAccessReviews,
     /// Stores the spoken codes of several accounts, or none if one is refused. It needs rules
     /// version 7.
     IssueActivationCodes {
@@ -216,6 +218,7 @@ impl Command {
             | Self::SuspendLeavers
             | Self::WarnOfKeyExpiry
             | Self::IssueActivationCodes { .. }
+            | Self::RemindOfAccessReviews
             | Self::Review { .. } => None,
         }
     }
@@ -301,6 +304,9 @@ impl Command {
             // It ends only tokens or single-use codes, none of which survives dropped history.
             Self::EndTokens { .. } => declare("EndTokens", Kind::TokensEnded, V1, Nothing).plain(),
             Self::Review { .. } => declare("ReviewAct", Kind::ActReviewed, V1, Nothing).plain(),
+            Self::RemindOfAccessReviews => {
+                declare("RemindOfAccessReviews", Kind::AccessReviewDue, V8, Nothing).plain()
+            }
         }
     }
 }

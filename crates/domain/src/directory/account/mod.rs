@@ -26,6 +26,7 @@ use crate::auth::attempts::Attempts;
 use crate::auth::factor::{Card, Ciphertext, Method, Otp, Password, Reset};
 use crate::auth::migration::Methods;
 use crate::auth::refused_passwords::RefusedPassword;
+use crate::directory::access_review::ReviewMark;
 use crate::machine::key::{MachineKey, NewKey};
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
@@ -75,7 +76,7 @@ impl fmt::Display for Class {
 }
 
 /// The person who removed or granted access.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum By {
     /// A delegated administrator of the same participant.
     Account(AccountId),
@@ -243,6 +244,9 @@ pub struct Account {
     /// Set if an import created the account, from rules version 8 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<import::ImportMark>,
+    /// The event from which the next access review counts. It needs rules version 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub review: Option<Box<ReviewMark>>,
     /// The former passwords that cannot be chosen again, oldest first. It needs rules version 8.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused_passwords: Vec<RefusedPassword>,
@@ -437,6 +441,7 @@ impl Account {
         self.taken_at = None;
         self.methods = Methods::default();
         self.roles = BTreeSet::new();
+        self.review = None;
         self.leaving = None;
         self.lost = BTreeSet::new();
         self.suspensions = Vec::new();
@@ -550,6 +555,7 @@ impl Imported {
             lost: BTreeSet::new(),
             suspensions: Vec::new(),
             import: None,
+            review: None,
             refused_passwords: Vec::new(),
             keys: None,
         };

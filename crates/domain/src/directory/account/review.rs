@@ -200,22 +200,34 @@ pub(super) fn review(
         .reviews
         .get(&act, context.now)
         .filter(|review| firm.is_none_or(|firm| review.concerns_user_of(&firm)));
-    let Some(review) = found.cloned() else {
-        return Effect::rejected(Rejection::NoSuchReview, event.by(&by));
-    };
-    let event = review.event(Kind::ActReviewed, "").by(&by);
-    if review.by == by {
+    match found.cloned() {
+        Some(review) => mark_reviewed(state, context.now, review, &by),
+        None => Effect::rejected(Rejection::NoSuchReview, event.by(&by)),
+    }
+}
+
+/// Records the review, unless the removal is the reviewer's own or is already reviewed. The caller
+/// has checked that `by` may see it.
+pub(crate) fn mark_reviewed(state: &mut State, now: UnixMs, review: Review, by: &By) -> Effect {
+    let event = review.event(Kind::ActReviewed, "").by(by);
+    if review.by == *by {
         return Effect::rejected(Rejection::MakerIsChecker, event);
     }
     if review.reviewed.is_some() {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
     state.reviews.set(Review {
-        reviewed: Some((by, context.now)),
+        reviewed: Some((by.clone(), now)),
         ..review
     });
     let carry = state.header.line.carry();
     Effect::done(Answer::Changed { carry }, event)
+}
+
+/// Returns the removal with this id, if it is still on the list.
+#[must_use]
+pub fn find(state: &State, id: ReviewId, now: UnixMs) -> Option<&Review> {
+    state.reviews.get(&id, now)
 }
 
 /// Returns the reviewer and, for a delegated administrator, its participant.

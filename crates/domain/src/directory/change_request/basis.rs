@@ -3,7 +3,7 @@
 //! Only the fields that the request would change are compared, because logins and other requests
 //! keep changing the rest of the account.
 
-use super::{Act, ChangeRequest};
+use super::{Act, ChangeRequest, confirm};
 use crate::directory::account::Account;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding::encode;
@@ -37,6 +37,7 @@ pub(super) fn current_digest(state: &State, account: &AccountId, act: &Act) -> O
         Act::SetLeavingDate(_) => encode(&account.leaving),
         Act::GrantRole(role) => encode(&account.roles.contains(role)),
         Act::AddKey(key) => encode(&account.machine_key(key.id).is_some()),
+        Act::ConfirmAccess(_) => encode(&confirm::access_etag(state, account)),
     };
     Some(Digest::of("tidemark change request basis", &[&part]))
 }
@@ -66,6 +67,7 @@ pub(super) fn outdated(state: &State, request: &ChangeRequest) -> bool {
         | Act::AllowMethod(_)
         | Act::SetLeavingDate(_)
         | Act::AddKey(_)
+        | Act::ConfirmAccess(_)
         | Act::GrantRole(_) => taken_at.is_some_and(|at| request.made_at < at),
     };
     // Older versions stored no hash of the fields (`basis`), so their requests skip the comparison.
@@ -75,14 +77,15 @@ pub(super) fn outdated(state: &State, request: &ChangeRequest) -> bool {
         || (request.basis.is_some() && request.basis != current)
 }
 
-/// Outdates the open requests for a role that is being removed. The account returns to the state
-/// that their makers saw, so their basis would match again.
+/// Outdates the open requests for a role that is being removed, and the account's confirmations. The
+/// account can return to the state that their makers saw, so their basis would match again.
 pub(crate) fn outdate_grants(state: &mut State, now: UnixMs, account: &Account, role: &Role) {
     let act = Act::GrantRole(role.clone());
     let ids: Vec<_> = state
         .change_requests
         .of_participant(&account.participant, now)
-        .filter(|it| it.account == account.id && it.act == act && it.open(now))
+        .filter(|it| it.account == account.id && it.open(now))
+        .filter(|it| it.act == act || it.is_confirmation())
         .map(|it| it.id)
         .collect();
     for id in &ids {

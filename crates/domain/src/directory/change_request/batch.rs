@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::decide::{self, NewRequest, Person};
-use super::{Act, ChangeRequest, Decision, carry_out, limit};
+use super::{Act, ChangeRequest, Decision, carry_out, confirm, limit};
 use crate::apply::outcome::{self, Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
@@ -172,7 +172,7 @@ fn drafts(
     drafts.collect()
 }
 
-fn check_size(count: usize) -> Result<(), Rejection> {
+pub(super) fn check_size(count: usize) -> Result<(), Rejection> {
     if (1..=BATCH_MAX).contains(&count) {
         return Ok(());
     }
@@ -199,6 +199,16 @@ pub(super) fn make(
     if let Some(firm) = &person.firm {
         limit::evict_finished(state, now, firm);
     }
+    store(state, person, requests, event)
+}
+
+/// Stores a batch that has passed every check, and notifies its checkers.
+pub(super) fn store(
+    state: &mut State,
+    person: &Person,
+    requests: Vec<ChangeRequest>,
+    event: Event,
+) -> Effect {
     let mut events = Vec::new();
     for request in requests {
         events.push(decide::describe_request(event.clone(), &request));
@@ -225,9 +235,22 @@ pub(super) fn decide(
         return Effect::rejected(rejection, event);
     }
     let (now, mut events) = (context.now, Vec::new());
+    let mut left_out = 0;
     for id in ids {
         let event = event.clone();
+        let request = next.change_requests.get(id, now);
+        let has_changed = request.is_some_and(|it| confirm::is_left_out(&next, now, it));
         let effect = match decision {
+            Decision::Approved if has_changed => {
+                left_out += 1;
+                decide::reject(
+                    &mut next,
+                    now,
+                    person,
+                    (id, confirm::LEFT_OUT),
+                    Event::new(Kind::ChangeRejected).by(&person.by),
+                )
+            }
             Decision::Approved => decide::approve(&mut next, now, person, id, event, |_, _| Ok(())),
             Decision::Rejected { reason } => {
                 decide::reject(&mut next, now, person, (id, reason), event)
@@ -238,6 +261,9 @@ pub(super) fn decide(
             return effect;
         }
         events.extend(effect.events);
+    }
+    if left_out == ids.len() {
+        return Effect::rejected(Rejection::ChangeRequestOutdated, event);
     }
     *state = next;
     done(state, events, event)

@@ -1,6 +1,6 @@
 //! Validates a requested change, and applies it after approval.
 
-use super::{Act, ChangeRequest};
+use super::{Act, ChangeRequest, confirm};
 use crate::apply::outcome::Rejection;
 use crate::audit::{Event, Facts, Kind, RepeatReason};
 use crate::auth::attempts::Attempts;
@@ -45,6 +45,7 @@ pub(super) fn validate(
     match &request.act {
         _ if only_reports_loss(state, request, account) => {}
         Act::Create(_) | Act::Delete => {}
+        Act::ConfirmAccess(_) => confirm::check_main_line(state)?,
         Act::AddKey(key) => machine::key::validate_addition(state, account, key)?,
         Act::Resume => reject_if_unchanged(account.active() && !leaving::has_left(state, account))?,
         Act::SetLeavingDate(day) => {
@@ -113,6 +114,7 @@ fn replaced(request: &ChangeRequest) -> (&'static [Resettable], bool) {
         | Act::AllowMethod(_)
         | Act::SetLeavingDate(_)
         | Act::AddKey(_)
+        | Act::ConfirmAccess(_)
         | Act::GrantRole(_) => (&[], false),
     }
 }
@@ -294,6 +296,10 @@ pub(super) fn carry_out(
             machine::key::add(state, &mut account, key);
             event = machine::key::event(event.kind, &account, key.id, &request.reason);
         }
+        Act::ConfirmAccess(access) => {
+            access.mark(&mut account, now, &request.maker, checker);
+            event = event.detail(format!("{}: {}", access.describe(), request.reason));
+        }
         Act::ResetBoth => account.revoke_otp(),
         Act::Delete => account.delete(state, now, checker.clone()),
         Act::AllowMethod(method) => account.methods.set(*method, Switch::On),
@@ -343,6 +349,7 @@ fn repeat(request: &ChangeRequest, account: &Account) -> Option<RepeatReason> {
         | Act::AllowMethod(_)
         | Act::SetLeavingDate(_)
         | Act::AddKey(_)
+        | Act::ConfirmAccess(_)
         | Act::GrantRole(_) => None,
     }
 }

@@ -1,7 +1,8 @@
 //! Authorises and applies the creation, approval, rejection and withdrawal of change requests.
 
 use super::{
-    Act, ChangeRequest, Command, Decision, REASON_BYTES_MAX, basis, batch, carry_out, limit,
+    Act, ChangeRequest, Command, Decision, REASON_BYTES_MAX, basis, batch, carry_out, confirm,
+    limit,
 };
 use crate::access::approval;
 use crate::access::registration::CallerId;
@@ -59,6 +60,11 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
     };
     let event = event.by(&person.by);
     match command {
+        // Only `confirm::make` checks what the maker saw, and chooses the removals.
+        Command::Make {
+            act: Act::ConfirmAccess(_),
+            ..
+        } => Effect::rejected(Rejection::NotAllowed, event),
         Command::Make {
             id,
             account,
@@ -106,6 +112,9 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             let changes: Vec<_> = changes.iter().map(batch::StaffChange::change).collect();
             batch::make(state, context.now, &person, (&changes, reason), event)
         }
+        Command::MakeConfirmations {
+            accounts, reason, ..
+        } => confirm::make(state, context.now, &person, (accounts, reason), event),
         Command::DecideMany {
             ids,
             decision,
@@ -466,6 +475,8 @@ pub(super) fn approve(
     let carry = state.header.line.carry();
     let mut effect = Effect::done(Answer::Changed { carry }, event);
     effect.events.push(done.by(&person.by));
+    let reviewed = confirm::review_removals(state, now, &request, &person.by);
+    effect.events.extend(reviewed);
     if let Some(key) = request.act.new_account().and_then(|new| new.key.as_ref())
         && let Some(account) = state.account(&request.account)
     {

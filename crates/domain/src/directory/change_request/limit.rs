@@ -1,7 +1,8 @@
 //! Bounds a participant's change requests, without ever refusing a reset or a deletion.
 //!
 //! From rules version 6, only waiting requests count. An account can have one waiting removal of
-//! each kind beyond the limit, and the oldest finished requests are evicted.
+//! each kind beyond the limit, and the oldest finished requests are evicted. The confirmations of
+//! access reviews are counted apart, so that they neither block nor evict another request.
 
 use super::decide::{approval_refusal, is_waiting};
 use super::{ChangeRequest, REQUESTS_PER_PARTICIPANT_MAX};
@@ -13,17 +14,27 @@ use crate::primitives::table::Expires as _;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
+/// Iterates over the participant's confirmations, or over its other requests.
+fn stored<'a>(
+    state: &'a State,
+    now: UnixMs,
+    firm: &ParticipantId,
+    confirmations: bool,
+) -> impl Iterator<Item = &'a ChangeRequest> + use<'a> {
+    let all = state.change_requests.of_participant(firm, now);
+    all.filter(move |it| it.is_confirmation() == confirmations)
+}
+
 /// The number of further requests that the participant may make.
 pub(super) fn room(state: &State, now: UnixMs, firm: &ParticipantId) -> usize {
-    let stored = state.change_requests.of_participant(firm, now);
-    let counted = stored
+    let counted = stored(state, now, firm, false)
         .filter(|it| !state.rules().limits_only_waiting_requests() || is_waiting(state, now, it));
     REQUESTS_PER_PARTICIPANT_MAX.saturating_sub(counted.count())
 }
 
 /// Checks that there is room for the request, or that it needs none.
 pub(super) fn check(state: &State, now: UnixMs, new: &ChangeRequest) -> Result<(), Rejection> {
-    let stored = || state.change_requests.of_participant(&new.participant, now);
+    let stored = || stored(state, now, &new.participant, false);
     // An equal request is refused later, as a duplicate.
     let is_rival = |other: &ChangeRequest| {
         other.account == new.account
@@ -43,7 +54,16 @@ pub(super) fn check(state: &State, now: UnixMs, new: &ChangeRequest) -> Result<(
 /// Evicts the oldest of the participant's requests that no longer wait, beyond the limit. The audit
 /// trail still has them.
 pub(super) fn evict_finished(state: &mut State, now: UnixMs, firm: &ParticipantId) {
-    let stored = || state.change_requests.of_participant(firm, now);
+    evict(state, now, firm, false);
+}
+
+/// Like `evict_finished`, for confirmations.
+pub(super) fn evict_finished_confirmations(state: &mut State, now: UnixMs, firm: &ParticipantId) {
+    evict(state, now, firm, true);
+}
+
+fn evict(state: &mut State, now: UnixMs, firm: &ParticipantId, confirmations: bool) {
+    let stored = || stored(state, now, firm, confirmations);
     if !state.rules().limits_only_waiting_requests()
         || stored().count() <= REQUESTS_PER_PARTICIPANT_MAX
     {

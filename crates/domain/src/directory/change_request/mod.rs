@@ -6,13 +6,13 @@
 //! handle all smartcard registrations, because whoever supplies a card's password hash could choose
 //! the password (S25). The `account` module handles the removal of access.
 
-use std::collections::BTreeSet;
-
 use serde::{Deserialize, Serialize};
 
 mod basis;
 mod batch;
 mod carry_out;
+mod command;
+pub mod confirm;
 mod decide;
 mod erase;
 mod limit;
@@ -22,6 +22,7 @@ pub use batch::{
     BATCH_MAX, NewAddress, NewChange, NewGrant, StaffChange, batch_refusals, batch_step_up,
 };
 pub use carry_out::preview;
+pub use command::Command;
 pub(crate) use decide::apply;
 pub use decide::approval_refusal;
 pub(crate) use erase::erase_personal_data;
@@ -30,17 +31,9 @@ pub(crate) use limit::approves_removal;
 use imbl::OrdSet;
 
 use crate::access::approval;
-use crate::access::keys::ciphertext::requested_card_verifier;
-use crate::apply::descriptor::{
-    Descriptor,
-    Removes::{self, Nothing},
-    declare,
-};
-use crate::apply::rules::{V1, V2, V5, V6, V8, for_new_account, needed_if};
 use crate::audit;
 use crate::auth::change;
 use crate::auth::factor::{Ciphertext, Method};
-use crate::auth::token::TokenId;
 use crate::directory::account::{By, Class, Imported};
 use crate::machine::key::NewKey;
 use crate::primitives::digest::{Digest, SetHash};
@@ -51,7 +44,7 @@ use crate::schedule::calendar::Day;
 use crate::sso::role::Role;
 
 /// Maximum waiting requests per participant. As many finished ones are kept. Before rules version 6,
-/// it limits both together.
+/// it limits both together. Confirmations are counted apart.
 pub const REQUESTS_PER_PARTICIPANT_MAX: usize = 2_000;
 /// How long a request is kept after it is decided or expires.
 pub const KEPT_MS: u64 = 30 * 24 * 3_600_000;
@@ -94,6 +87,8 @@ pub enum Act {
     SetLeavingDate(Option<Day>),
     /// Adds a key to a machine. Needs rules version 8.
     AddKey(Box<NewKey>),
+    /// Confirms the account's roles and status in an access review. Needs rules version 8.
+    ConfirmAccess(Box<confirm::Confirmation>),
 }
 
 impl Act {
@@ -114,6 +109,7 @@ impl Act {
             Self::GrantRole(_) => audit::Kind::RoleGranted,
             Self::AddKey(_) => audit::Kind::MachineKeyAdded,
             Self::SetLeavingDate(_) => audit::Kind::LeavingDateSet,
+            Self::ConfirmAccess(_) => audit::Kind::AccessConfirmed,
         }
     }
 
@@ -141,6 +137,7 @@ impl Act {
             | Self::AllowMethod(_)
             | Self::SetLeavingDate(_)
             | Self::AddKey(_)
+            | Self::ConfirmAccess(_)
             | Self::GrantRole(_) => false,
         }
     }
@@ -166,6 +163,7 @@ impl Act {
             | Self::AllowMethod(_)
             | Self::SetLeavingDate(_)
             | Self::AddKey(_)
+            | Self::ConfirmAccess(_)
             | Self::GrantRole(_) => false,
         }
     }
@@ -184,6 +182,7 @@ impl Act {
             | Self::AllowMethod(_)
             | Self::SetLeavingDate(_)
             | Self::AddKey(_)
+            | Self::ConfirmAccess(_)
             | Self::GrantRole(_) => false,
         }
     }
@@ -264,8 +263,14 @@ impl ChangeRequest {
 
     /// Identifies the requests that one person made together.
     #[must_use]
-    pub fn batch(&self) -> (UnixMs, &By) {
-        (self.made_at, &self.maker)
+    pub fn batch(&self) -> (UnixMs, &By, bool) {
+        (self.made_at, &self.maker, self.is_confirmation())
+    }
+
+    /// Whether the request is part of an access review.
+    #[must_use]
+    pub fn is_confirmation(&self) -> bool {
+        matches!(self.act, Act::ConfirmAccess(_))
     }
 
     /// Returns the operation that an operator signs to approve this request.
@@ -311,6 +316,7 @@ impl ChangeRequest {
             | Act::AllowMethod(_)
             | Act::SetLeavingDate(_)
             | Act::AddKey(_)
+            | Act::ConfirmAccess(_)
             | Act::GrantRole(_) => {}
         }
         normalised
@@ -391,190 +397,5 @@ impl ChangeRequests {
             by_participant: _, // An index of `all`.
         } = self;
         all.hash()
-    }
-}
-
-/// A command that creates or decides a change request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Command {
-    /// Creates a request.
-    Make {
-        /// The new request's id.
-        id: ChangeRequestId,
-        /// The account to change or create.
-        account: AccountId,
-        /// The requested change.
-        act: Act,
-        /// The `verifier_digest` of the card's password hash. `None` if the request includes no
-        /// card.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        verifier: Option<Digest>,
-        /// The maker's reason.
-        reason: String,
-        /// Whether the password, OTP channel or e-mail address being replaced may be compromised.
-        #[serde(default, skip_serializing_if = "change::Reason::is_default")]
-        change_reason: change::Reason,
-        /// The administrator's token, or `None` for an operator.
-        token: Option<TokenId>,
-        /// The account's expected etag, if the maker sent one.
-        seen: Option<Digest>,
-    },
-    /// Approves a request and applies the change.
-    Approve {
-        /// The request's id.
-        id: ChangeRequestId,
-        /// The administrator's token, or `None` for an operator.
-        token: Option<TokenId>,
-    },
-    /// Rejects a request.
-    Reject {
-        /// The request's id.
-        id: ChangeRequestId,
-        /// The checker's reason.
-        reason: String,
-        /// The administrator's token, or `None` for an operator.
-        token: Option<TokenId>,
-    },
-    /// Withdraws the sender's own request.
-    Withdraw {
-        /// The request's id.
-        id: ChangeRequestId,
-        /// The administrator's token, or `None` for an operator.
-        token: Option<TokenId>,
-    },
-    /// Creates a request to set each e-mail address, or none if one is refused.
-    MakeAddresses {
-        /// The users and their new addresses.
-        addresses: Vec<NewAddress>,
-        /// The maker's reason.
-        reason: String,
-        /// The administrator's token.
-        token: TokenId,
-    },
-    /// Creates a request to grant each role, or none if one is refused.
-    MakeGrants {
-        /// The users and their new roles.
-        grants: Vec<NewGrant>,
-        /// The maker's reason.
-        reason: String,
-        /// The administrator's token.
-        token: TokenId,
-    },
-    /// Creates a request for each joiner or leaver, or none if one is refused.
-    MakeStaffChanges {
-        /// The joiners and leavers.
-        changes: Vec<StaffChange>,
-        /// The maker's reason.
-        reason: String,
-        /// The administrator's token.
-        token: TokenId,
-    },
-    /// Decides all of the requests alike, or none if one is refused.
-    DecideMany {
-        /// The requests' ids.
-        ids: BTreeSet<ChangeRequestId>,
-        /// The decision.
-        decision: Decision,
-        /// The administrator's token.
-        token: TokenId,
-    },
-}
-
-impl Command {
-    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
-        match self {
-            Self::Make { act, .. } => {
-                let rules = for_change(act);
-                declare(
-                    "MakeChangeRequest",
-                    audit::Kind::ChangeRequested,
-                    rules,
-                    Nothing,
-                )
-                .encrypted(requested_card_verifier(act))
-            }
-            Self::Approve { .. } => declare(
-                "ApproveChangeRequest",
-                audit::Kind::ChangeApproved,
-                V1,
-                Removes::Accounts,
-            )
-            .plain(),
-            Self::Reject { .. } => declare(
-                "RejectChangeRequest",
-                audit::Kind::ChangeRejected,
-                V1,
-                Nothing,
-            )
-            .plain(),
-            Self::Withdraw { .. } => declare(
-                "WithdrawChangeRequest",
-                audit::Kind::ChangeWithdrawn,
-                V1,
-                Nothing,
-            )
-            .plain(),
-            Self::MakeAddresses { .. } => declare(
-                "CreateEmailRequests",
-                audit::Kind::ChangeRequested,
-                V5,
-                Nothing,
-            )
-            .plain(),
-            Self::MakeGrants { .. } => declare(
-                "CreateRoleRequests",
-                audit::Kind::ChangeRequested,
-                V5,
-                Nothing,
-            )
-            .plain(),
-            // An administrator cannot register a card, so no joiner has an encrypted value.
-            Self::MakeStaffChanges { .. } => declare(
-                "CreateStaffRequests",
-                audit::Kind::ChangeRequested,
-                V6,
-                Nothing,
-            )
-            .plain(),
-            Self::DecideMany { decision, .. } => {
-                let kind = match decision {
-                    Decision::Approved => audit::Kind::ChangeApproved,
-                    Decision::Rejected { .. } => audit::Kind::ChangeRejected,
-                    Decision::Withdrawn => audit::Kind::ChangeWithdrawn,
-                };
-                declare("DecideChangeRequests", kind, V5, Removes::Accounts).plain()
-            }
-        }
-    }
-
-    fn token(&self) -> Option<&TokenId> {
-        match self {
-            Self::Make { token, .. }
-            | Self::Approve { token, .. }
-            | Self::Reject { token, .. }
-            | Self::Withdraw { token, .. } => token.as_ref(),
-            Self::MakeAddresses { token, .. }
-            | Self::MakeGrants { token, .. }
-            | Self::MakeStaffChanges { token, .. }
-            | Self::DecideMany { token, .. } => Some(token),
-        }
-    }
-}
-
-fn for_change(act: &Act) -> u32 {
-    match act {
-        Act::Create(account) => for_new_account(account),
-        Act::GrantRole(_) => V5,
-        Act::AddKey(_) => V8,
-        Act::SetLeavingDate(_) => V6,
-        Act::RegisterCard { number, .. } => needed_if(number.needs_rules_v2(), V2),
-        Act::Resume
-        | Act::Unlock(_)
-        | Act::SetEmail(_)
-        | Act::ResetPassword
-        | Act::ResetChannel
-        | Act::ResetBoth
-        | Act::Delete
-        | Act::AllowMethod(_) => V1,
     }
 }

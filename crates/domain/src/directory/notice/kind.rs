@@ -7,12 +7,15 @@ use serde::{Deserialize, Serialize};
 use super::{HOUR_MS, PER_HOUR_MAX, forgotten, next_step, remind};
 use crate::audit;
 use crate::auth::factor::{ChannelKind, Method};
+use crate::directory::access_review;
 use crate::directory::account::By;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, SessionId};
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::{Day, Zone};
 use crate::sso::role::Role;
+
+pub(super) const ACCESS_REVIEW_DUE: &str = "access-review-due";
 
 /// The subject of a notice.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +54,8 @@ pub enum Kind {
     RoleRemoved(Role),
     /// Another administrator of the firm has made change requests that need a checker.
     RequestsWaiting,
+    /// The firm's access review is due on this day, which may be over. Needs rules version 8.
+    AccessReviewDue(Day, bool),
     /// Logins failed repeatedly.
     SuspiciousAttempts,
     /// Repeated failures locked a password or a channel.
@@ -135,6 +140,7 @@ impl Kind {
             Self::RoleGranted(_) => "role-granted",
             Self::RoleRemoved(_) => "role-removed",
             Self::RequestsWaiting => "requests-waiting",
+            Self::AccessReviewDue(..) => ACCESS_REVIEW_DUE,
             Self::SuspiciousAttempts => "suspicious-attempts",
             Self::Locked => "locked",
             Self::PasswordConfirmed(_) => "password-confirmed",
@@ -161,6 +167,12 @@ impl Kind {
         }
     }
 
+    /// Whether it only reminds somebody of work, so that other notices are mailed first.
+    #[must_use]
+    pub fn is_reminder(&self) -> bool {
+        matches!(self, Self::Reminder | Self::AccessReviewDue(..))
+    }
+
     /// The name of the account's rate limit counter for this notice.
     pub(super) fn counter_name(&self) -> String {
         let name = self.name();
@@ -182,13 +194,16 @@ impl Kind {
     pub(super) fn count_max(&self) -> u32 {
         let is_once = matches!(
             self,
-            Self::SuspiciousAttempts | Self::Locked | Self::PasswordConfirmed(_) | Self::Reminder
-        );
+            Self::SuspiciousAttempts | Self::Locked | Self::PasswordConfirmed(_)
+        ) || self.is_reminder();
         if is_once { 1 } else { PER_HOUR_MAX }
     }
 
-    /// The end of the rate limit window: after an hour or, for reminders, at local midnight.
+    /// The end of the rate limit window: after an hour, or when the next reminder may be sent.
     pub(super) fn counted_until(&self, at: UnixMs, zone: &Zone) -> UnixMs {
+        if matches!(self, Self::AccessReviewDue(..)) {
+            return at.plus(access_review::remind::REPEAT_MS);
+        }
         match *self == Self::Reminder {
             true => remind::day_ends(at, zone),
             false => at.plus(HOUR_MS),

@@ -175,6 +175,21 @@ impl Outbox {
         last.map_or(UnixMs(0), |last| last.until)
     }
 
+    /// Whether the administrator's last reminder of an access review is too recent for another.
+    pub(crate) fn was_reminded_of_review(&self, account: &AccountId, now: UnixMs) -> bool {
+        let key = (account.clone(), kind::ACCESS_REVIEW_DUE.to_owned());
+        self.history.get(&key, now).is_some()
+    }
+
+    /// Lets every administrator be reminded of an access review again.
+    pub(crate) fn forget_review_reminders(&mut self) {
+        let all = self.history.iter();
+        let reminded = all.filter(|one| one.kind == kind::ACCESS_REVIEW_DUE);
+        for key in reminded.map(Record::key).collect::<Vec<_>>() {
+            self.history.remove(&key);
+        }
+    }
+
     pub(crate) fn history_table(&self) -> &Table<NoticeHistory> {
         self.history.table()
     }
@@ -326,6 +341,7 @@ pub fn notifies_when_discarded(kind: audit::Kind) -> bool {
             Audited::ChangeRequested
                 | Audited::ChangeRejected
                 | Audited::ChangeWithdrawn
+                | Audited::AccessConfirmed
                 | Audited::LeavingDateSet
                 | Audited::AccountsImported
                 | Audited::ParticipantSet

@@ -1,6 +1,7 @@
 //! Accounts and participants, and the requests that change them.
 
 pub(crate) mod access_history;
+mod access_review;
 pub(crate) mod account_life;
 pub(crate) mod batch_requests;
 pub(crate) mod change_request;

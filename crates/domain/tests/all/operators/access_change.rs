@@ -220,8 +220,8 @@ fn every_change_request_shows_what_its_approval_then_does() {
         .to_string();
     assert_eq!(
         error.split('`').skip(3).step_by(2).count(),
-        // `AddKey` applies only to a machine, and has the next test.
-        changes.len() + 1,
+        // `AddKey` applies only to a machine, and has the next test. `ConfirmAccess` changes nothing.
+        changes.len() + 2,
         "{error}"
     );
 

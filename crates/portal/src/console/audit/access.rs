@@ -125,7 +125,7 @@ pub(in crate::console) async fn download(v: Visit) -> Reply {
     };
     // A node of an earlier release ignores the view.
     let header = file.split(|byte| *byte == b'\r').next().unwrap_or_default();
-    if by_person && !header.ends_with(b"leaving_date") {
+    if by_person && !String::from_utf8_lossy(header).contains("leaving_date") {
         return Err(Failure::Invalid(l.after_upgrade));
     }
     if !summary.gaps.is_empty() && v.query("incomplete") != "yes" {

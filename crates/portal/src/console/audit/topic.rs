@@ -86,6 +86,8 @@ impl Topic {
                 "ChangeWithdrawn",
                 "ActReviewed",
                 "ActUnreviewed",
+                "AccessConfirmed",
+                "AccessReviewDue",
                 "ActApproved",
                 "ApprovalWithdrawn",
                 "MigrationProposed",

@@ -34,6 +34,7 @@ fn state(variant: u64) -> State {
             lost: Default::default(),
             suspensions: Vec::new(),
             import: None,
+            review: None,
             refused_passwords: Vec::new(),
             transfer: None,
             methods: Default::default(),

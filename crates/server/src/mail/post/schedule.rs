@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use domain::directory::notice::{Kind, Notice, NoticeId, Outbox};
+use domain::directory::notice::{Notice, NoticeId, Outbox};
 use tokio::time::Instant;
 
 /// After the mail server has failed, only this many notices are tried at a time, until it works
@@ -115,7 +115,7 @@ impl LineProgress {
     }
 
     /// Returns up to `limit` notices that are due, and marks them as in flight. First attempts come
-    /// first, then retries. Reminders to set up 2FA come last, because there can be tens of
+    /// first, then retries. Reminders come last, because there can be tens of
     /// thousands.
     pub(super) fn take_due<'a>(&mut self, outbox: &'a Outbox, limit: usize) -> Vec<&'a Notice> {
         let (mut due, mut retries, mut reminders) = (Vec::new(), Vec::new(), Vec::new());
@@ -124,7 +124,7 @@ impl LineProgress {
                 break;
             }
             let (id, backoff) = (&notice.id, self.deferred.get(&notice.id));
-            let list = match (notice.kind == Kind::Reminder, backoff) {
+            let list = match (notice.kind.is_reminder(), backoff) {
                 (true, _) => &mut reminders,
                 (false, Some(_)) => &mut retries,
                 (false, None) => &mut due,

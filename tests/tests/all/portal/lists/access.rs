@@ -1,4 +1,4 @@
-//! Tests the console's access review, and measures the access report.
+//! Tests the console's access report, and measures it.
 
 use std::time::Instant;
 

@@ -1,6 +1,7 @@
 //! Tests the console's user list, readiness page and audit pages, and the limits of their RPCs.
 
 mod access;
+mod access_review;
 
 use client::{request_as, rpc};
 use proto::account::v1::AccountClass;

@@ -237,6 +237,11 @@ impl People {
                     .extend(made.map(|it| (it.id, it.account.to_string())));
                 Some(format!("{} requests", changes.len()))
             }
+            change_request::Command::MakeConfirmations { accounts, .. } => {
+                let made = accounts.iter().map(|it| (it.id, it.account.to_string()));
+                self.requests.extend(made);
+                Some(format!("{} requests", accounts.len()))
+            }
             change_request::Command::DecideMany { ids, .. } => {
                 Some(format!("{} requests", ids.len()))
             }

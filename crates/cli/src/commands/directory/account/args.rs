@@ -30,11 +30,18 @@ pub enum Account {
     /// day each.
     #[command(after_help = "Example:\n  tidemark account remind --dry-run")]
     Remind(Remind),
-    /// List removals of access that one person made and nobody has reviewed.
-    #[command(after_help = "Example:\n  tidemark account reviews")]
+    /// List removals of access that one person made and nobody has reviewed, or the firms' access
+    /// reviews.
+    #[command(
+        after_help = "Examples:\n  tidemark account reviews\n  tidemark account reviews --access"
+    )]
     Reviews(Reviews),
-    /// Record that you have reviewed a removal of access. This does not undo it.
-    #[command(after_help = "Example:\n  tidemark account review 42 --as bob")]
+    /// Record that you have reviewed a removal of access. This does not undo it. Or submit the access
+    /// review of the administrators.
+    #[command(
+        after_help = "Examples:\n  tidemark account review 42 --as bob\n  tidemark account review \
+         --administrators --reason \"quarterly review\""
+    )]
     Review(Review),
     /// Commands for one account.
     #[command(flatten)]
@@ -140,6 +147,9 @@ pub struct Reviews {
     /// Include items reviewed in the last 30 days.
     #[arg(long)]
     pub all: bool,
+    /// List each firm's access review instead, with its due date and progress.
+    #[arg(long, conflicts_with = "all")]
+    pub access: bool,
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -148,8 +158,15 @@ pub struct Reviews {
 #[derive(Debug, Clone, Args)]
 pub struct Review {
     /// The item's number, from `account reviews`.
-    #[arg(value_parser = act)]
-    pub act: u64,
+    #[arg(value_parser = act, required_unless_present = "administrators")]
+    pub act: Option<u64>,
+    /// Show the administrators who are open for review, and request the confirmation of their roles
+    /// and status. Another operator approves it with `request approve`. Requires --reason.
+    #[arg(long, conflicts_with = "act")]
+    pub administrators: bool,
+    /// Only this participant's administrators.
+    #[arg(long, value_name = "ID", value_parser = crate::value::participant, conflicts_with = "act")]
+    pub participant: Option<String>,
     #[command(flatten)]
     pub connection: Connection,
     #[command(flatten)]

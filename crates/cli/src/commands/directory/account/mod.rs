@@ -6,6 +6,7 @@ use crate::commands::directory::account::args::Account;
 use crate::exit::Failure;
 use crate::render::Output;
 
+mod access_review;
 pub mod args;
 mod authenticators;
 mod explain;
@@ -35,6 +36,7 @@ pub async fn run(flags: &Account, output: Output) -> Result<(), Failure> {
         Account::Readiness(flags) => readiness::run(flags, output).await,
         Account::Explain(flags) => explain::run(flags, output).await,
         Account::Remind(flags) => remind::run(flags, output).await,
+        Account::Reviews(flags) if flags.access => access_review::list(flags, output).await,
         Account::Reviews(flags) => review::list(flags, output).await,
         Account::Review(flags) => already(&flags.change, review::run(flags, output).await, output),
         Account::Person(act) => Box::pin(person::run(act, output)).await,

@@ -91,8 +91,11 @@ pub(super) async fn list(flags: &Reviews, output: Output) -> Result<(), Failure>
 /// # Errors
 /// The failure, with its exit code.
 pub(super) async fn run(flags: &Review, output: Output) -> Result<(), Failure> {
+    let Some(act) = flags.act else {
+        return super::access_review::submit(flags, output).await;
+    };
     let node = Operator::serving(&flags.connection).await?;
-    let name = format!("actReviews/{}", flags.act);
+    let name = format!("actReviews/{act}");
     // Show the item on stderr first.
     let seen = acts(&node, None, ActReviewState::Unspecified).await?;
     if let Some(act) = seen.iter().find(|act| act.name == name) {

@@ -48,6 +48,18 @@ pub(super) struct Row {
     machine: Option<MachineDetails>,
 }
 
+/// An account's status in a word.
+pub(in crate::commands::directory) fn status(status: AccountStatus) -> &'static str {
+    match status {
+        AccountStatus::Active => "active",
+        AccountStatus::Suspended => "suspended",
+        AccountStatus::Locked => "locked",
+        AccountStatus::Held => "held",
+        AccountStatus::Deleted => "deleted",
+        AccountStatus::Unspecified => "-",
+    }
+}
+
 /// An account's fields in words.
 pub(super) fn row(account: &Account) -> Row {
     Row {
@@ -60,14 +72,7 @@ pub(super) fn row(account: &Account) -> Row {
             AccountClass::Machine => "machine",
             AccountClass::Unspecified => "-",
         },
-        status: match account.status() {
-            AccountStatus::Active => "active",
-            AccountStatus::Suspended => "suspended",
-            AccountStatus::Locked => "locked",
-            AccountStatus::Held => "held",
-            AccountStatus::Deleted => "deleted",
-            AccountStatus::Unspecified => "-",
-        },
+        status: status(account.status()),
         stage: match account.stage() {
             Stage::SmartcardOnly => SMARTCARD_ONLY,
             Stage::EmailRegistered => "e-mail registered",

@@ -15,7 +15,7 @@ pub enum Request {
     /// Show one change request.
     #[command(after_help = "Example:\n  tidemark request show REQUEST")]
     Show(Show),
-    /// Approve and apply another person's request.
+    /// Approve and apply another person's request. For an access review, this approves all its accounts.
     #[command(after_help = "Example:\n  tidemark request approve REQUEST --as bob")]
     Approve(Approve),
     /// Reject a request. Requires --reason.

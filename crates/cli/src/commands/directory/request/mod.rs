@@ -1,5 +1,6 @@
 //! `request`: lists and decides change requests, which need a second person's approval.
 
+mod access_review;
 pub mod args;
 
 use std::path::Path;
@@ -16,6 +17,7 @@ use proto::admin::v1::{
     ListChangeRequestsRequest, RejectChangeRequestRequest, WithdrawChangeRequestRequest,
 };
 
+use self::access_review::{ReviewBatch, ReviewDecision};
 use crate::args::read_input;
 use crate::commands::already;
 use crate::commands::directory::request::args::{Approve, Decide, List, Request, Show};
@@ -23,7 +25,7 @@ use crate::commands::directory::suspension;
 use crate::commands::directory::warning;
 use crate::commands::directory::wording::Wording;
 use crate::exit::Failure;
-use crate::operator::approval::{access_documents, access_lines};
+use crate::operator::approval::{access_documents, access_lines, is_restricted};
 use crate::operator::{Operator, read_response};
 use crate::render::wire;
 use crate::render::{Output, Table};
@@ -104,6 +106,7 @@ fn act(request: &ChangeRequest) -> String {
             format!("create, {email}, {card}{roles}{leaves}: {}", new.title)
         }
         Act::AddKey(key) => format!("add {}", describe_key(key)),
+        Act::ConfirmAccess(_) => "confirm the roles and status".to_owned(),
         Act::SetLeavingDate(day) if day.is_empty() => "clear the leaving date".to_owned(),
         Act::SetLeavingDate(day) => format!("set the leaving date {day}"),
         Act::Resume(_) => "resume".to_owned(),
@@ -160,6 +163,10 @@ fn values(request: &ChangeRequest) -> serde_json::Value {
         Act::SetLeavingDate(day) => {
             serde_json::json!({ "kind": "set_leaving_date", "leaving_date": day })
         }
+        Act::ConfirmAccess(access) => serde_json::json!({
+            "kind": "confirm_access", "roles": access.roles, "suspended": access.suspended,
+            "left_out": access.left_out,
+        }),
         Act::Resume(_) => plain("resume"),
         Act::Unlock(value) => method("unlock", *value),
         Act::SetEmail(address) => serde_json::json!({
@@ -194,12 +201,23 @@ fn table(requests: &[ChangeRequest], wording: Wording) -> Table {
     let mut table = Table::new(&[
         "REQUEST", "ACCOUNT", "WHAT", "STATE", "MADE BY", "EXPIRES", "REASON",
     ]);
-    for request in requests {
+    // People get one row for an access review, so that it hides no other request.
+    let is_one_row = |one: &ChangeRequest, next: &ChangeRequest| {
+        wording == Wording::ForPeople && access_review::go_together(one, next)
+    };
+    for group in requests.chunk_by(is_one_row) {
+        let Some(request) = group.first() else {
+            continue;
+        };
+        let account = match group.len() {
+            1 => request.account.clone(),
+            count => format!("{count} accounts"),
+        };
         let why = request.suspensions.first().map(suspension::summary);
         let why = why.filter(|_| wording == Wording::ForPeople);
         table.row([
             wire::last(&request.name).to_owned(),
-            request.account.clone(),
+            account,
             wording.apply(&act(request)) + &why.map(|why| format!(" ({why})")).unwrap_or_default(),
             state(request).to_owned(),
             request.maker.clone(),
@@ -254,12 +272,15 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let request = get(&node, &flags.request).await?;
     let changes = node.access_changes(&signed_act(&request, None)?).await?;
+    let review = ReviewBatch::read(&node, &request).await?;
     let mut document = document(&request);
     if let Some(fields) = document.as_object_mut() {
         fields.insert("access_changes".to_owned(), access_documents(&changes));
+        fields.extend((review.as_ref()).map(|one| ("accounts".to_owned(), one.documents())));
     }
-    output.data(&document, || {
-        details(&request) + &access_lines(&changes, "")
+    output.data(&document, || match &review {
+        Some(review) => format!("{}\n{}", details(&request).trim_end(), review.text()),
+        None => details(&request) + &access_lines(&changes, ""),
     })
 }
 
@@ -269,15 +290,25 @@ fn details(request: &ChangeRequest) -> String {
         + &suspension::lines(&request.suspensions)
 }
 
-/// Reads the request and shows it on stderr.
-async fn get_and_show(
+/// Reads the request, shows it on stderr and returns it. If it is part of a waiting access review,
+/// this decides all of that review instead, and returns `None`.
+async fn show_or_decide_review(
     node: &Operator,
+    decision: ReviewDecision<'_>,
     flags: &Decide,
     output: Output,
-) -> Result<ChangeRequest, Failure> {
+) -> Result<Option<ChangeRequest>, Failure> {
     let request = get(node, &flags.request).await?;
-    output.note(&details(&request));
-    Ok(request)
+    match ReviewBatch::read(node, &request).await? {
+        // `approval sign` has shown one request, and may sign no other.
+        Some(review) if review.is_open() && !is_restricted() => {
+            Box::pin(review.decide(node, &decision, flags, output)).await?;
+            return Ok(None);
+        }
+        Some(review) if is_restricted() => output.note(&review.only(&request).text()),
+        Some(_) | None => output.note(&details(&request)),
+    }
+    Ok(Some(request))
 }
 
 /// Reports the decision, or its dry run.
@@ -340,7 +371,10 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
     let flags = &flags.decide;
     let node = Operator::serving(&flags.connection).await?;
     let seen = node.seen().await?;
-    let request = get_and_show(&node, flags, output).await?;
+    let decision = ReviewDecision::Approve(&seen);
+    let Some(request) = show_or_decide_review(&node, decision, flags, output).await? else {
+        return Ok(());
+    };
     let act = signed_act(&request, file)?;
     let message = ApproveChangeRequestRequest {
         name: name(&flags.request),
@@ -359,7 +393,10 @@ async fn reject(flags: &Decide, output: Output) -> Result<(), Failure> {
         ));
     };
     let node = Operator::serving(&flags.connection).await?;
-    get_and_show(&node, flags, output).await?;
+    let decision = ReviewDecision::Reject(&reason);
+    let Some(_) = show_or_decide_review(&node, decision, flags, output).await? else {
+        return Ok(());
+    };
     let message = RejectChangeRequestRequest {
         name: name(&flags.request),
         reason,
@@ -371,7 +408,10 @@ async fn reject(flags: &Decide, output: Output) -> Result<(), Failure> {
 
 async fn withdraw(flags: &Decide, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
-    get_and_show(&node, flags, output).await?;
+    let decision = ReviewDecision::Withdraw;
+    let Some(_) = show_or_decide_review(&node, decision, flags, output).await? else {
+        return Ok(());
+    };
     let message = WithdrawChangeRequestRequest {
         name: name(&flags.request),
         ..Default::default()

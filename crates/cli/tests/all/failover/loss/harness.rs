@@ -218,7 +218,7 @@ pub(crate) fn back_up(cluster: &Cluster) -> PathBuf {
 }
 
 /// Restores with one node in each centre. Returns the cluster, the exit code and the output.
-pub(super) fn restore(old: &Cluster, backup: &Path, flags: &str) -> (Cluster, i32, String) {
+pub(crate) fn restore(old: &Cluster, backup: &Path, flags: &str) -> (Cluster, i32, String) {
     let new = Cluster::empty(Path::new(TIDEMARK));
     let command = format!(
         "backup restore {} --keys {} --card-anchors {} --init {} --port {} --nodes 1 --reason lost {flags}",

@@ -357,7 +357,9 @@ fn run_approved_change(
     }
     match act {
         Act::Resume => coverage.note("resumed"),
-        Act::SetLeavingDate(_) | Act::AddKey(_) => unreachable!("no step sets one"),
+        Act::SetLeavingDate(_) | Act::AddKey(_) | Act::ConfirmAccess(_) => {
+            unreachable!("no step sets one")
+        }
         Act::Unlock(_) => coverage.note("unlocked"),
         Act::SetEmail(_) => coverage.note("address set"),
         Act::GrantRole(_) => coverage.note("role granted"),

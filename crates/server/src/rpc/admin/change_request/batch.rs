@@ -10,6 +10,7 @@ use domain::directory::account::Class;
 use domain::directory::account::login_name::NameResolver;
 use domain::directory::change_request::{
     BATCH_MAX, Command, Decision, NewAddress, NewChange, NewGrant, StaffChange, batch_refusals,
+    confirm,
 };
 use domain::primitives::id::ChangeRequestId;
 use domain::{AccountId, Rejection, State, UnixMs};
@@ -36,7 +37,7 @@ fn check_size(count: usize, field: &'static str) -> Result<(), Refusal> {
 }
 
 /// Checks the number of rows, and returns the batch's reason, which is required.
-fn check_batch(call: &CallHead, rows: usize, reason: &str) -> Result<String, Refusal> {
+pub(super) fn check_batch(call: &CallHead, rows: usize, reason: &str) -> Result<String, Refusal> {
     check_size(rows, "rows")?;
     let reason = call.reason(reason)?;
     if reason.is_empty() {
@@ -78,7 +79,7 @@ fn administrator<'a>(call: &CallHead, state: &'a State, now: UnixMs) -> Result<&
     }
 }
 
-fn request_id(edge: &Edge, key: &Key, index: usize) -> ChangeRequestId {
+pub(super) fn request_id(edge: &Edge, key: &Key, index: usize) -> ChangeRequestId {
     ChangeRequestId(edge.derive_bytes(&format!("change request id {index}"), key))
 }
 
@@ -376,14 +377,26 @@ pub(super) async fn decide(
             return Err(Refusal::malformed(Field::Other("state"), should_be));
         }
     };
+    let ids = read_names(&body.names, "names")?;
     let command = domain::Command::ChangeRequest(Command::DecideMany {
-        ids: read_names(&body.names, "names")?,
+        ids: ids.clone(),
         decision,
         token,
     });
     let request = (key, body.validate_only);
     let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
+    // This node has applied the decision by now. A dry run finds the same requests, still open.
+    let state = line.state();
+    let now = edge.now(&state);
+    let requests = ids
+        .iter()
+        .filter_map(|id| state.change_requests().get(id, now));
+    let left_out = requests
+        .filter(|it| body.state() == Wanted::Approved && confirm::is_left_out(&state, now, it));
     Ok(admin::DecideChangeRequestsResponse {
+        left_out_accounts: left_out
+            .map(|it| convert::account_name(&it.participant, it.class, &it.account))
+            .collect(),
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),
     })

@@ -9,7 +9,7 @@ use domain::{Rejection, State, UnixMs};
 use proto::admin::v1 as admin;
 
 use super::shared_address::{self, wanted_by};
-use super::{read_name, to_message};
+use super::{access_review, read_name, to_message};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
@@ -67,21 +67,27 @@ impl<'a> Reader<'a> {
         let refusal = self.refusal(request).filter(|_| request.open(self.now));
         let reason = |refusal| Refusal::rejected(refusal, self.now).reason();
         let resumed = subject.filter(|_| request.act == Act::Resume && request.open(self.now));
-        admin::ChangeRequest {
+        let mut message = admin::ChangeRequest {
             suspensions: resumed
                 .map(|account| convert::suspension::suspensions(self.state, account))
                 .unwrap_or_default(),
             subject: subject.map(|account| convert::account(self.state, account)),
             approval_refusal: refusal.map(reason).unwrap_or_default(),
             ..to_message(request, self.now)
-        }
+        };
+        access_review::complete(&mut message, self.state, self.now, request);
+        message
     }
 
     /// The account as the open request's approval would leave it.
     fn subject_after(&self, request: &ChangeRequest) -> Option<proto::account::v1::Account> {
-        let after = request
-            .open(self.now)
-            .then(|| preview(self.state, self.now, request))?;
+        let after = request.open(self.now).then(|| {
+            // A confirmation changes no access, and a page has hundreds of them.
+            if request.is_confirmation() {
+                return State::clone(self.state);
+            }
+            preview(self.state, self.now, request)
+        })?;
         let subject = after.account(&request.account);
         subject
             .filter(|account| self.scope.contains(account))
@@ -154,7 +160,8 @@ fn order(request: &ChangeRequest) -> impl Ord + '_ {
         By::Account(id) => id.as_str(),
         By::Operator(id) => id.as_str(),
     };
-    (request.made_at, maker, &request.account, request.id)
+    let batch = (request.made_at, maker, request.is_confirmation());
+    (batch, &request.account, request.id)
 }
 
 pub(super) async fn get(
@@ -183,9 +190,12 @@ pub(super) async fn list(
     let (_, state) = edge.router().read_latest(&call).await?;
     let reader = Reader::new(edge, &call, &state)?;
     let selected = reader.select(body)?;
+    let is_approvable =
+        |it: &&ChangeRequest| reader.checker.is_some() && reader.refusal(it).is_none();
+    // Hundreds of confirmations would hide the one reset for which somebody is waiting.
     let approvable = selected
-        .iter()
-        .filter(|it| reader.checker.is_some() && reader.refusal(it).is_none());
+        .chunk_by(|one, next| one.is_confirmation() && one.batch() == next.batch())
+        .filter(|group| group.iter().any(is_approvable));
     let mut response = admin::ListChangeRequestsResponse {
         approvable_count: count(approvable.count()),
         ..admin::ListChangeRequestsResponse::default()

@@ -33,6 +33,7 @@ use crate::rpc::fields::{AccountPath, read_title};
 use crate::rpc::scope::AdminScope;
 use crate::rpc::service;
 
+mod access_review;
 mod batch;
 mod list;
 mod review;
@@ -54,6 +55,9 @@ service! {
         batch::create_grants,
         batch::create_staff,
         batch::decide,
+        access_review::list,
+        access_review::list_accounts,
+        access_review::create,
         review::list,
         review::review,
     ],
@@ -168,6 +172,7 @@ fn card(requested: &RequestedAct) -> Option<&admin::NewCard> {
         | RequestedAct::AllowMethod(_)
         | RequestedAct::SetLeavingDate(_)
         | RequestedAct::AddKey(_)
+        | RequestedAct::ConfirmAccess(_)
         | RequestedAct::GrantRole(_) => None,
     }
 }
@@ -183,6 +188,10 @@ fn read_act(
         RequestedAct::Create(new) => Act::Create(read_account(edge, state, new, name)?),
         RequestedAct::AddKey(key) => Act::AddKey(read_key(edge, state, key)?),
         RequestedAct::SetLeavingDate(day) => Act::SetLeavingDate(read_leaving_date(day)?),
+        RequestedAct::ConfirmAccess(_) => {
+            let should_be = "another change; submit a review with CreateConfirmationRequests";
+            return Err(Refusal::malformed(Field::Other("act"), should_be));
+        }
         RequestedAct::Resume(_) => Act::Resume,
         RequestedAct::Unlock(method) => Act::Unlock(convert::required_method(*method, "unlock")?),
         RequestedAct::SetEmail(address) => Act::SetEmail(read_email(address.trim())?),
@@ -368,6 +377,11 @@ fn act_to_message(act: &Act) -> RequestedAct {
         }),
         Act::AddKey(key) => RequestedAct::AddKey(convert::machine::new_key(key)),
         Act::SetLeavingDate(day) => RequestedAct::SetLeavingDate(convert::text_or_empty(*day)),
+        Act::ConfirmAccess(access) => RequestedAct::ConfirmAccess(admin::AccessConfirmation {
+            roles: access.roles.iter().map(ToString::to_string).collect(),
+            suspended: access.is_suspended,
+            ..admin::AccessConfirmation::default()
+        }),
         Act::Resume => RequestedAct::Resume(plain),
         Act::Unlock(method) => RequestedAct::Unlock(convert::method(*method).into()),
         Act::SetEmail(address) => RequestedAct::SetEmail(address.clone()),

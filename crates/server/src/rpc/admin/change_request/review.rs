@@ -67,7 +67,7 @@ fn progress(review: &Review) -> admin::ActReviewState {
     }
 }
 
-fn to_message(review: &Review) -> admin::ActReview {
+pub(super) fn to_message(review: &Review) -> admin::ActReview {
     let firm = review.participant.as_ref();
     let account = match (firm, review.class, &review.account) {
         (Some(firm), Some(class), Some(account)) => convert::account_name(firm, class, account),

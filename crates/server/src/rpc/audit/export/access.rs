@@ -18,7 +18,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::archives::{LOADED, LoadedArchives};
 use crate::convert::status::{Field, Refusal};
-use crate::convert::{self, access_report};
+use crate::convert::{self, access_report::ReportLayout};
 use crate::edge::Edge;
 use crate::edge::request::RpcCall;
 use crate::rpc::audit::{ROWS_PER_READ, ResponseStream, Source, coverage, unavailable};
@@ -27,6 +27,8 @@ use crate::rpc::scope::AdminScope;
 use crate::transport::gate::ReadConsistency;
 
 const CHUNK_BYTES: usize = 64 * 1024;
+const LAST_LOGIN_NOTE: &str =
+    "without logins in a session at the secondary, or lost in a promotion or a restore";
 /// How long a report waits for its turn, and for its reader to take a chunk.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -117,12 +119,14 @@ pub(in crate::rpc::audit) async fn export(
     heading.extend(report.gaps.iter().map(|gap| ("gap", gap.clone())));
     let unread = report.unread.iter();
     heading.extend(unread.map(|range| ("note", format!("older origins are unknown: {range}"))));
-    let by_person = call.body.by_person;
-    let mut text = if by_person {
-        access_report::person_heading(&heading)
-    } else {
-        access_report::heading(&heading)
+    let layout = ReportLayout {
+        by_person: call.body.by_person,
+        has_last_login: at == now,
     };
+    if layout.has_last_login {
+        heading.push(("last-login", LAST_LOGIN_NOTE.to_owned()));
+    }
+    let mut text = layout.heading(&heading);
 
     let about = format!("{} at={}", call.body.parent, at.0);
     let mut watch = edge.reads().record_watch(&call, &serving, about)?;
@@ -131,11 +135,7 @@ pub(in crate::rpc::audit) async fn export(
         let _permit = permit;
         let (mut signer, mut account_count) = (ReportSigner::default(), 0);
         for account in report.accounts() {
-            if by_person {
-                access_report::write_person(&mut text, &account, &zone);
-            } else {
-                access_report::write_account(&mut text, &account, &zone);
-            }
+            layout.write(&mut text, &account, &zone);
             watch.count(1);
             account_count += 1;
             if text.len() >= CHUNK_BYTES {

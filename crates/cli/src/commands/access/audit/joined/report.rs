@@ -12,7 +12,7 @@ use domain::{ParticipantId, UnixMs};
 use evidence::counted;
 use evidence::export::joined::{LinearTrail, MAIN, RowSink, RowSpool, TrailJoiner};
 use proto::audit::v1::LoadArchivesRequest;
-use server::convert::access_report;
+use server::convert::access_report::ReportLayout;
 use typed_text::identifier;
 
 use super::{UNSIGNED, print_warnings};
@@ -174,12 +174,13 @@ fn write_file(
 ) -> Result<u64, Failure> {
     let failed = |error: std::io::Error| file_failure("write", path, &error);
     let mut file = BufWriter::new(OutputFile::create(path)?);
-    let mut text = access_report::heading(heading);
+    let layout = ReportLayout::default();
+    let mut text = layout.heading(heading);
     file.write_all(text.as_bytes()).map_err(failed)?;
     let mut accounts = 0;
     for account in report.accounts() {
         text.clear();
-        access_report::write_account(&mut text, &account, zone);
+        layout.write(&mut text, &account, zone);
         file.write_all(text.as_bytes()).map_err(failed)?;
         accounts += 1;
     }

@@ -1,11 +1,13 @@
 //! Checks that change requests are decided before they expire, and that removals of access are
-//! reviewed within a day. The findings only count them, because they are about people.
+//! reviewed within a day. The findings only count them, because they are about people. It also names
+//! the firms whose access review is late.
 
-use domain::UnixMs;
+use domain::directory::access_review::{self, ReviewGroup};
+use domain::{State, UnixMs};
 use proto::health::Code;
 use proto::operator::v1::FindingImpact as Impact;
 
-use super::finding::{Finding, Findings, Step};
+use super::finding::{Finding, Findings, Step, some_of};
 use super::survey::Survey;
 
 const DAY_MS: u64 = 86_400_000;
@@ -17,6 +19,46 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
     requests(open.map(|one| one.expires_at), now, findings);
     let waiting = state.reviews(now).filter(|one| one.reviewed.is_none());
     reviews(waiting.map(|one| one.at), now, findings);
+    if state.policy().access_review_days.is_some() {
+        findings.all.extend(late_access_reviews(&state, now));
+    }
+}
+
+/// Reads two index entries for each firm, and no account. It is only a note, because a firm's
+/// lateness must not stop a drill.
+fn late_access_reviews(state: &State, now: UnixMs) -> Option<Finding> {
+    let late = |group| {
+        let firms = access_review::active_firms(state).filter_map(|firm| {
+            let due = access_review::due_date(state, firm, group, now)?;
+            due.is_overdue.then_some((due.day, firm))
+        });
+        let mut firms: Vec<_> = firms.collect();
+        firms.sort();
+        Vec::from_iter(firms.iter().map(|(day, firm)| format!("{firm}, due {day}")))
+    };
+    let (staff, administrators) = (late(ReviewGroup::Staff), late(ReviewGroup::Administrators));
+    let groups = [
+        ("users and machines", &staff),
+        ("administrators", &administrators),
+    ];
+    let parts: Vec<_> = groups
+        .iter()
+        .filter(|(_, firms)| !firms.is_empty())
+        .map(|(whom, firms)| format!("for {whom} ({})", some_of(firms)))
+        .collect();
+    if parts.is_empty() {
+        return None;
+    }
+    let step = if administrators.is_empty() {
+        let text = "list the late firms, and ask each to finish its review in the console";
+        Step::command(text, "account reviews --access")
+    } else {
+        let text = "review the administrators, and have a second operator approve the request";
+        Step::command(text, "account review --administrators").reason("access review")
+    };
+    let observed = format!("access reviews are overdue {}", parts.join(" and "));
+    let finding = Finding::upkeep(Code::AccessReviewOverdue, Impact::Note, observed);
+    Some(finding.effect("nobody loses access for this").step(step))
 }
 
 /// Counts all the times, and those up to `limit`.
