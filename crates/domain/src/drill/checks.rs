@@ -169,6 +169,7 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::Repeated,
     Kind::RemindersSent,
     Kind::UnusedWarned,
+    Kind::AccessReviewDue,
     Kind::ForgottenTold,
     Kind::NoticeSent,
     Kind::NoticeGivenUp,
@@ -298,6 +299,7 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         lost: _,              // Only the reason for another change.
         suspensions: _,       // Only the reasons for the status.
         import: _,            // Never changes.
+        review,
         refused_passwords: _, // Changes only with a password.
         subject,
         roles,
@@ -351,7 +353,7 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         participant,
         class,
         title,
-        (status, leaving),
+        (status, leaving, review),
         methods,
         email,
         card,

@@ -84,6 +84,7 @@ pub(crate) fn put_new_account(state: &mut State, mut account: Account) {
         .then(|| SubjectId::derive(&origin));
     account.subject = account.subject.or(subject);
     account.usage = Usage::created_now(state);
+    account.review = crate::directory::access_review::ReviewMark::for_new_account(state);
     state.put_account(account);
 }
 

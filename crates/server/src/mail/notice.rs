@@ -88,6 +88,8 @@ impl Notice {
             | Kind::KeyRemoved(_)
             | Kind::KeyExpiring(..) => t.subject_machine,
             Kind::RequestsWaiting => t.subject_requests,
+            Kind::AccessReviewDue(_, false) => t.subject_review_due,
+            Kind::AccessReviewDue(_, true) => t.subject_review_overdue,
             Kind::Reminder => t.subject_reminder,
             Kind::Unused(_) => t.subject_unused,
             Kind::UnusedSummary(_) => t.subject_unused_summary,
@@ -212,6 +214,8 @@ fn describe(t: &NoticeTexts, kind: &Kind, zone: &Zone) -> String {
         Kind::OwnPasswordReset => t.own_password_reset,
         Kind::ColleagueResetPassword(person) => return t.colleague_reset_password(person.as_str()),
         Kind::RequestsWaiting => t.requests_waiting,
+        Kind::AccessReviewDue(day, false) => return t.review_due(&day.to_string()),
+        Kind::AccessReviewDue(day, true) => return t.review_overdue(&day.to_string()),
         Kind::SuspiciousAttempts => t.suspicious_attempts,
         Kind::Locked => t.locked,
         Kind::PasswordConfirmed(reader) => return t.password_confirmed(&reader.to_string()),

@@ -34,6 +34,7 @@ common-hide = Hide
 common-home = Go to the start page
 common-nav-account = My account
 common-nav-home = Home
+common-nav-access-review = Access review
 common-nav-machines = Machines
 common-nav-users = Users
 common-nav-help = Login help

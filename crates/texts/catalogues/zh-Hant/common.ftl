@@ -32,6 +32,7 @@ common-hide = 隱藏
 common-home = 返回首頁
 common-nav-account = 我的帳戶
 common-nav-home = 主頁
+common-nav-access-review = 存取權限覆核
 common-nav-machines = 機器帳戶
 common-nav-users = 用戶
 common-nav-help = 登入支援

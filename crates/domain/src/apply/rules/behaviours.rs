@@ -257,6 +257,8 @@ behaviours! {
         records_outages,
         /// Accounts store their creation and last resume, and the policy can suspend unused ones.
         suspends_unused_accounts,
+        /// Two people can confirm an account's roles and status, and firms are reminded to.
+        reviews_access,
         /// A firm can have machines. Their assertions have a floor, which rises where history is dropped.
         has_machines,
     }

@@ -179,6 +179,8 @@ pub enum Command {
         /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
     },
+    /// The leader reminds administrators of their access review. It needs rules version 8.
+    RemindOfAccessReviews,
     /// Stores the spoken codes of several accounts, or none if one is refused. It needs rules
     /// version 7.
     IssueActivationCodes {
@@ -227,6 +229,7 @@ impl Command {
             | Self::SuspendUnused(_)
             | Self::WarnOfKeyExpiry
             | Self::IssueActivationCodes { .. }
+            | Self::RemindOfAccessReviews
             | Self::Review { .. } => None,
         }
     }
@@ -322,6 +325,9 @@ impl Command {
             // It ends only tokens or single-use codes, none of which survives dropped history.
             Self::EndTokens { .. } => declare("EndTokens", Kind::TokensEnded, V1, Nothing).plain(),
             Self::Review { .. } => declare("ReviewAct", Kind::ActReviewed, V1, Nothing).plain(),
+            Self::RemindOfAccessReviews => {
+                declare("RemindOfAccessReviews", Kind::AccessReviewDue, V8, Nothing).plain()
+            }
         }
     }
 }

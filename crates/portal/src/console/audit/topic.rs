@@ -87,6 +87,8 @@ impl Topic {
                 "ChangeWithdrawn",
                 "ActReviewed",
                 "ActUnreviewed",
+                "AccessConfirmed",
+                "AccessReviewDue",
                 "ActApproved",
                 "ApprovalWithdrawn",
                 "MigrationProposed",

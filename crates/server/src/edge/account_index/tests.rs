@@ -35,6 +35,7 @@ fn state(variant: u64) -> State {
             lost: Default::default(),
             suspensions: Vec::new(),
             import: None,
+            review: None,
             refused_passwords: Vec::new(),
             transfer: None,
             methods: Default::default(),
