@@ -289,16 +289,16 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         status,
         card,
         otp,
-        attempts: _,          // A login changes it.
-        passwords_set: _,     // Reflected in the passwords' versions.
-        last_login: _,        // A login changes it.
-        usage: _,             // The times of other changes, and a warning.
-        taken_at: _,          // Only the time of another change.
-        transfer: _,          // Changes only with an initiation or a deletion.
-        last_counters: _,     // Set only by a deletion.
-        lost: _,              // Only the reason for another change.
-        suspensions: _,       // Only the reasons for the status.
-        import: _,            // Never changes.
+        attempts: _,      // A login changes it.
+        passwords_set: _, // Reflected in the passwords' versions.
+        last_login: _,    // A login changes it.
+        usage: _,         // The times of other changes, and a warning.
+        taken_at: _,      // Only the time of another change.
+        transfer: _,      // Changes only with an initiation or a deletion.
+        last_counters: _, // Set only by a deletion.
+        lost: _,          // Only the reason for another change.
+        suspensions: _,   // Only the reasons for the status.
+        import: _,        // Never changes.
         review,
         refused_passwords: _, // Changes only with a password.
         subject,

@@ -8,11 +8,12 @@ use proto::admin::v1::{
 };
 use proto::audit::v1::{ChangeFate, DroppedChange, RemainingStep};
 
+use super::access_review::ReviewProgress;
 use super::audit::dropped;
 use super::lists::{EXPORT_PAGE_ROWS, EXPORT_PAGES_MAX};
 use super::{machines, reviews, user_list};
 use crate::i18n::{ConsoleTexts, HoldTexts, ListTexts, holds};
-use crate::web::{Failure, Login, Reply, Tone, Visit, Width, format};
+use crate::web::{ACCESS_REVIEW_PATH, Failure, Login, Reply, Tone, Visit, Width, format};
 
 const DAY_SECONDS: i64 = 24 * 3_600;
 /// A key is listed from the day on which its first warning is mailed.
@@ -94,6 +95,8 @@ pub(super) async fn show(v: Visit) -> Reply {
         Ok(requests),
         removals(&v, &login, l).await,
         machine_keys(&v, &login, l).await,
+        warnings(&v, &login, l).await,
+        access_review(&v, &login).await,
         dropped_changes(&v, &login, l).await,
         set_ups(&v, &login, l).await,
     ];
@@ -199,6 +202,55 @@ async fn machine_keys(v: &Visit, login: &Login, l: &ListTexts) -> Items {
         l.home_keys_hint,
         machines::PATH,
     );
+    Ok(Vec::from_iter(item))
+}
+
+/// The accounts that will be suspended unless they are used.
+async fn warnings(v: &Visit, login: &Login, l: &ListTexts) -> Items {
+    let lists = [
+        ("warned", l.home_warned, "/dms/users?warned=yes"),
+        ("warned-machines", l.home_warned_machines, machines::PATH),
+        (
+            "warned-administrators",
+            l.home_warned_administrators,
+            "/dms/audit/access#administrators",
+        ),
+    ];
+    let mut items = Vec::new();
+    for (id, title, url) in lists {
+        let request = SearchAccountsRequest {
+            parent: login.participant(),
+            warned: true,
+            machines: id == "warned-machines",
+            administrators: id == "warned-administrators",
+            page_size: 1,
+            ..Default::default()
+        };
+        let found = v.call_as(&login.token, request).await?;
+        // A node of an earlier release ignores the filter.
+        if found
+            .accounts
+            .iter()
+            .all(|one| !one.log_in_by_date.is_empty())
+        {
+            let count = found.total_size as usize;
+            items.extend(Item::counted(v, id, count, title, l.home_warned_hint, url));
+        }
+    }
+    Ok(items)
+}
+
+/// The firm's review, while one is under way or the policy asks for one.
+async fn access_review(v: &Visit, login: &Login) -> Items {
+    let progress = ReviewProgress::read(v, login).await?;
+    let item = progress.filter(|it| it.is_wanted).and_then(|it| {
+        let (title, count) = (v.common().nav_access_review, it.unconfirmed as usize);
+        let item = Item::counted(v, "review", count, title, &it.summary, ACCESS_REVIEW_PATH)?;
+        Some(Item {
+            tone: it.tone,
+            ..item
+        })
+    });
     Ok(Vec::from_iter(item))
 }
 

@@ -5,6 +5,7 @@ use proto::ErrorReason;
 use proto::account::v1::{AccountStatus, Stage};
 use proto::admin::v1::{AccountOrder, SearchAccountsRequest, SearchAccountsResponse};
 
+use super::access_review;
 use super::accounts::firm_roles;
 use super::authenticators::offers_passkeys;
 use super::lists::{self, FilterErrors, Pager};
@@ -41,6 +42,7 @@ struct UsersPage<'a> {
     is_filtered: bool,
     /// The link to all users that match the filters, as a file.
     download: String,
+    suspend_url: String,
     columns: [Column; 6],
     rows: Vec<UserRow<'a>>,
     pager: Pager,
@@ -97,6 +99,14 @@ fn unused_days(v: &Visit) -> Option<u32> {
     }
 }
 
+/// The parameters that select the list's filters and, last, its order.
+pub(super) fn position(v: &Visit) -> [(&'static str, &str); 8] {
+    [
+        "q", "status", "stage", "passkey", "role", "unused", "warned", "sort",
+    ]
+    .map(|name| (name, v.query(name)))
+}
+
 /// The search for the filters in the URL, without its order and page.
 pub(super) fn search(v: &Visit, login: &Login) -> SearchAccountsRequest {
     let t = ConsoleTexts::get(v.language());
@@ -114,6 +124,7 @@ pub(super) fn search(v: &Visit, login: &Login) -> SearchAccountsRequest {
         role: v.query("role").to_owned(),
         has_passkey: passkey.map(|one| one.2),
         unused_days: unused_days(v).unwrap_or_default(),
+        warned: v.query("warned") == "yes",
         ..Default::default()
     }
 }
@@ -199,8 +210,7 @@ pub(super) async fn list(v: Visit) -> Reply {
         found = v.call_as(&login.token, request).await?;
     }
 
-    let kept = ["q", "status", "stage", "passkey", "role", "unused", "sort"]
-        .map(|name| (name, v.query(name)));
+    let kept = position(&v);
     let [filters @ .., _] = kept;
     let column = |(label, key): (&'static str, Option<&str>)| {
         let is_sorted = key == Some(sort);
@@ -248,6 +258,7 @@ pub(super) async fn list(v: Visit) -> Reply {
         errors,
         is_filtered: filters.iter().any(|(_, value)| !value.is_empty()),
         download: format::url("/dms/users.csv", &filters),
+        suspend_url: format::url(access_review::remove::USERS_PATH, &kept),
         columns: columns.map(column),
         rows: rows.map(|account| UserRow::new(&v, t, account)).collect(),
         pager: Pager::new(l, (page, found.total_size), PATH, &kept),

@@ -165,11 +165,19 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
             text: t.must_wait_until(&end),
             remedy: Some(Action::Unlock).filter(|unlock| offers.has(*unlock)),
         });
-    let notes = wait.into_iter().chain(offers.notes(t)).map(|note| {
-        let wanted = note.remedy.filter(|_| v.may_change());
-        let remedy = ACTIONS.iter().find(|(_, it)| Some(*it) == wanted);
-        (note.text, remedy.map(|(url, it)| (*url, it.texts(t).0)))
+    let unused = (!account.log_in_by_date.is_empty()).then(|| Note {
+        text: t.unused_warning(&account.log_in_by_date),
+        remedy: None,
     });
+    let notes = wait
+        .into_iter()
+        .chain(unused)
+        .chain(offers.notes(t))
+        .map(|note| {
+            let wanted = note.remedy.filter(|_| v.may_change());
+            let remedy = ACTIONS.iter().find(|(_, it)| Some(*it) == wanted);
+            (note.text, remedy.map(|(url, it)| (*url, it.texts(t).0)))
+        });
     let pending = offers.pending.iter();
     let mut facts = if is_machine {
         machine_facts(&v, t, account)

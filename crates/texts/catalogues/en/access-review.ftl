@@ -45,14 +45,16 @@ review-suspend-title =
     }
 review-at-once = This takes effect at once.
 review-removed = Accounts changed: { $count }. Submit them with the others.
+review-suspended = Accounts suspended: { $count }.
+review-back-to-users = Back to the users
 review-stopped = An error stopped this at { $user }. Accounts changed before that: { $count }. Check the list, and try the rest again.
 review-submitted = Accounts submitted: { $count }. Another administrator must now approve them. If your firm has no other, contact support.
 review-not-submitted = Left out, because they had changed or were submitted meanwhile: { $count }.
 review-list-changed = These accounts have changed or were submitted meanwhile, so nothing was submitted. Check them again.
 review-too-many-waiting = Too many accounts are waiting for approval. Have those approved first.
-review-check-text = Your approval confirms each account's roles and status, and records that you have reviewed the removals below. If an account has too much access, open it and remove that: it is then left out. You confirm your identity first.
-review-removal-count = Removals that you also review
-review-own-removal = You did this, so another administrator must review it.
+review-check-text = Your approval confirms each account's roles and status, and records that you have checked the removals below. If an account has too much access, open it and remove that: it is then left out. You confirm your identity first.
+review-removal-count = Removals that you also check
+review-own-removal = You did this, so another administrator must check it.
 review-approve =
     { $count ->
         [one] Approve 1 account

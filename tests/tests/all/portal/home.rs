@@ -16,7 +16,7 @@ use super::requests::two_administrators;
 use super::{Browser, Page, Site};
 
 /// Each item's id and count.
-async fn to_do(browser: &Browser) -> Vec<String> {
+pub(super) async fn to_do(browser: &Browser) -> Vec<String> {
     let page = browser.get("/dms/home").await;
     assert!(
         page.status == 200 && !page.body.contains("id=\"partial\""),

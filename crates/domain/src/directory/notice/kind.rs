@@ -183,7 +183,11 @@ impl Kind {
         if let Self::Machine(_, about) = self {
             return about.is_routine();
         }
-        self.is_reminder() || matches!(self, Self::Unused(_) | Self::UnusedSummary(_) | Self::SuspendedAsUnused)
+        self.is_reminder()
+            || matches!(
+                self,
+                Self::Unused(_) | Self::UnusedSummary(_) | Self::SuspendedAsUnused
+            )
     }
 
     /// Whether it only reminds somebody of work that they were told of before.

@@ -2,7 +2,7 @@
 
 pub(super) mod check;
 mod progress;
-mod remove;
+pub(super) mod remove;
 mod rows;
 
 use std::collections::BTreeSet;
@@ -32,6 +32,10 @@ pub(super) fn routes() -> Router {
     Router::new()
         .route(PATH, get(show).post(submit))
         .route(remove::PATH, get(remove::show).post(remove::submit))
+        .route(
+            remove::USERS_PATH,
+            get(remove::show_users).post(remove::submit_users),
+        )
 }
 
 /// The page of the review that has the request with this resource name.
@@ -126,7 +130,9 @@ async fn waiting_batches<'a>(
         let maker = format::actor(&first.maker);
         let count = v.language().number(first.batch_size);
         let text = r.batch_waiting(&count, &v.time(first.create_time), maker);
-        let link = if maker == login.user_id() {
+        let link = if !v.may_change() {
+            ConsoleTexts::get(v.language()).show
+        } else if maker == login.user_id() {
             r.batch_see
         } else {
             r.batch_check

@@ -14,6 +14,11 @@ pub(in crate::console) struct ReviewProgress {
     pub(in crate::console) summary: String,
     /// Whether nothing is open, waiting or overdue.
     pub(in crate::console) is_done: bool,
+    /// Whether the policy sets a due date, or a submission is waiting.
+    pub(in crate::console) is_wanted: bool,
+    /// The number of accounts that are open or waiting.
+    pub(in crate::console) unconfirmed: u32,
+    pub(in crate::console) tone: Tone,
 }
 
 impl ReviewProgress {
@@ -33,14 +38,14 @@ impl ReviewProgress {
         let staff = found.pop().and_then(|one| one.staff).unwrap_or_default();
         let (language, r) = (v.language(), ReviewTexts::get(v.language()));
         let is_done = (staff.open_count, staff.waiting_count) == (0, 0) && !staff.overdue;
-        let state = if staff.overdue {
-            Tag::new(r.state_overdue, Tone::Bad)
+        let (state, tone) = if staff.overdue {
+            (r.state_overdue, Tone::Bad)
         } else if is_done {
-            Tag::new(r.state_done, Tone::Good)
+            (r.state_done, Tone::Good)
         } else if staff.open_count > 0 {
-            Tag::new(r.state_open, Tone::Warning)
+            (r.state_open, Tone::Warning)
         } else {
-            Tag::new(r.state_waiting, Tone::Warning)
+            (r.state_waiting, Tone::Warning)
         };
         let due = match staff.due_date.as_str() {
             "" => None,
@@ -53,7 +58,10 @@ impl ReviewProgress {
                 .map(|count| language.number(count));
         let counts = r.counts(&confirmed, &open, &waiting);
         Ok(Some(Self {
-            state,
+            state: Tag::new(state, tone),
+            is_wanted: !staff.due_date.is_empty() || staff.waiting_count > 0,
+            unconfirmed: staff.open_count.saturating_add(staff.waiting_count),
+            tone,
             summary: language.sentences(&Vec::from_iter(due.into_iter().chain([counts]))),
             is_done,
         }))

@@ -56,7 +56,8 @@ impl<'a> ReviewRow<'a> {
             is_machine: is_machine(&account.name),
             roles: roles.collect(),
             removals: review.removals.iter().map(|it| removal(v, it)).collect(),
-            suspend_url: (account.status() != AccountStatus::Suspended).then(|| url("suspend", "")),
+            suspend_url: (v.may_change() && account.status() != AccountStatus::Suspended)
+                .then(|| url("suspend", "")),
             last_review,
         })
     }

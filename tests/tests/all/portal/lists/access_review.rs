@@ -144,9 +144,9 @@ async fn large_firm_is_reviewed_in_batches_and_a_past_report_has_no_last_login()
     list.assert_has("Submit all 500 listed");
     let rest = submit_all(&maker, &list).await;
     rest.assert_has("Waiting for approval: 500");
-    submit_all(&maker, &list)
-        .await
-        .assert_has("nothing was submitted");
+    let stale = [("shown", shown(&list)), ("user-0", "users/M001")];
+    let again = maker.submit(&list, &stale).await;
+    again.assert_has("nothing was submitted");
     let ticked = [("shown", shown(&rest)), ("user-3", "users/M499")];
     maker
         .submit(&rest, &ticked)

@@ -2,6 +2,7 @@
 
 mod access;
 mod access_review;
+mod unused;
 
 use client::{request_as, rpc};
 use proto::account::v1::AccountClass;

@@ -111,7 +111,7 @@ fn administrators_are_reminded_weekly_from_two_weeks_ahead_until_it_is_done() {
     }
     let last = &world.state.outbox().iter().last().unwrap().kind;
     let overdue = notice::Kind::AccessReviewDue("2023-09-08".parse().unwrap(), true);
-    assert!(*last == overdue && last.is_reminder());
+    assert!(*last == overdue && last.is_routine());
     review(&mut world, &STAFF);
     on_day(&mut world, 110);
     assert_eq!(remind(&mut world), [""; 0]);
