@@ -94,7 +94,7 @@ async fn review_removes_access_at_once_and_one_approval_confirms_what_has_not_ch
     queue.assert_has("id=\"waiting-requests\">1<");
     let batch = first_batch(&checker).await;
     assert!(row(&batch, LEE.id).contains("Removed ccms/dealer"));
-    batch.assert_has("also review</dt><dd>2<");
+    batch.assert_has("also check</dt><dd>2<");
     cluster.suspend(&tokens[0], &WONG).await.unwrap();
     let done = approve(&site, &checker, &batch).await;
     assert!(done.between("id=\"left-out\"", "</div>").contains(WONG.id));
