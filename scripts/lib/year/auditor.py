@@ -65,12 +65,17 @@ def check_promotion(world: World, old_primary: str, lost: set[str]) -> None:
     world.journal.require(found == expected, Check.STATEMENT, f"{folder} states {found}, not {expected}")
 
 
-def check_access_report(world: World, flags: str, people: dict[str, Person]) -> None:
+def access_report(world: World, flags: str) -> list[dict[str, str]]:
+    """Saves and verifies a report. Returns its rows."""
     file = f"access-{next(world.numbers)}.csv"
     world.cli.run(f"audit access {file} {flags}")
     world.cli.run(f"audit verify {file} {key_flags(world)}")
+    return list(csv.DictReader((world.folder / file).read_text("utf-8-sig").splitlines()))
+
+
+def check_access_report(world: World, flags: str, people: dict[str, Person]) -> None:
     found: dict[str, set[str]] = defaultdict(set)
-    for row in csv.DictReader((world.folder / file).read_text("utf-8-sig").splitlines()):
+    for row in access_report(world, flags):
         if row["type"] == "account":
             found[row["user_id"]].add("account")
         elif row["type"] in ("method", "role") or (row["type"], row["value"]) == ("status", "active"):
@@ -78,7 +83,7 @@ def check_access_report(world: World, flags: str, people: dict[str, Person]) -> 
     expected = oracle.expected_access(people)
     missing, extra = oracle.surplus(expected, found), oracle.surplus(found, expected)
     world.journal.require(
-        found == expected, Check.STATEMENT, f"{file} {flags} lacks {missing}, and adds {extra}"
+        found == expected, Check.STATEMENT, f"the report {flags} lacks {missing}, and adds {extra}"
     )
     world.journal.counts["access reports verified"] += 1
 

@@ -149,8 +149,12 @@ class FrontEnd:
         )
         call(stub.ConfirmPasswordReset, confirm)
 
-    def step_up(self, person: Person, token: str, act: auth.StepUpAct.ValueType, resource: str) -> None:
-        begin = auth.BeginStepUpRequest(**self.header(person), act=act, resource=resource)
+    def step_up(self, person: Person, token: str, act: auth.StepUpAct.ValueType, of: str | list[str]) -> None:
+        begin = auth.BeginStepUpRequest(**self.header(person), act=act)
+        if isinstance(of, str):
+            begin.resource = of
+        else:
+            begin.resources.extend(of)
         step_up_id = call(self.stub.BeginStepUp, begin, token).step_up_id
         verify = auth.VerifyStepUpRequest(
             **self.header(person), step_up_id=step_up_id, code=self.code(person)

@@ -11,7 +11,7 @@ from pathlib import Path
 from identity_bench.processes import run
 from identity_bench.web import ORIGIN
 
-from . import custody, life, oracle, routines, unused
+from . import custody, life, oracle, reviews, routines, unused
 from .application import ROLE
 from .journal import Check
 from .machines import CENTRES, FRONT, MEMBERS, NODES, other
@@ -29,6 +29,7 @@ POLICY = {
     "password_history": "4",
     "password_first_wait_ms": "1800000",
     "suspend_unused_days": str(unused.LIMIT_DAYS),
+    "access_review_days": str(reviews.INTERVAL_DAYS),
 }
 
 

@@ -11,6 +11,7 @@ from .installation import upgrade
 from .life import Event, every_life_event
 from .maintenance import replace_secret, retire_keys, rotate_cas, rotate_keys, switch_over
 from .restore import restore
+from .reviews import review_access
 from .routines import archive, backup
 from .timetable import Timetable, day_number
 
@@ -23,6 +24,7 @@ OTHERS: list[Event] = [
     pausing_drill,
     audit,
     every_life_event,
+    review_access,
     replace_secret,
     rotate_keys,
     retire_keys,
@@ -70,6 +72,8 @@ def year(seed: int, timetable: Timetable) -> Schedule:
     for event in WEEKLY:
         for day in range(dice.randrange(7), YEAR_DAYS, 7):
             days[day].insert(0, event)
+    for first in (70, 155, 240, 325):
+        place(review_access, first, first + 25)
     return days
 
 
@@ -77,7 +81,7 @@ def week() -> Schedule:
     return [
         [shadow_drill],
         [upgrade, every_life_event, rotate_keys],
-        [firm_moves_in, audit, pausing_drill],
+        [firm_moves_in, review_access, audit, pausing_drill],
         [replace_secret, firm_is_deleted, primary_killed],
         [retire_keys, audit, restore],
         [shadow_drill],
