@@ -20,7 +20,7 @@ def main(folder: Path, to: int) -> None:
     files = ("ca/peer.pem", "operators/alice.key", "operators/alice.pem")
     tls = grpc.ssl_channel_credentials(*((folder / file).read_bytes() for file in files))
     options = [("grpc.ssl_target_name_override", profile["server_name"])]
-    stub = ClockServiceStub(grpc.secure_channel(profile["nodes"][0]["operator"], tls, options))
+    stub = ClockServiceStub(grpc.secure_channel(profile["node"][0]["operator"], tls, options))
     now_ms = stub.GetClock(clock.GetClockRequest(), timeout=CALL_S).clock_time.ToMilliseconds()
     request_id = uuid.UUID(bytes=now_ms.to_bytes(6) + uuid.uuid7().bytes[6:])
     request = clock.AdvanceClockRequest(request_id=str(request_id))
