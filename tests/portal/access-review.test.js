@@ -50,6 +50,18 @@ suite("the access review", MONDAY, ({ deployment, visit }) => {
     assert.ok(await isInView(tab, ".review-bar"));
   });
 
+  test("with JavaScript, the selection outlasts a row's link", async () => {
+    const scripted = await visit(cheung, { card: cheung.card, scripts: true, audited: false });
+    await scripted.logInWithCard();
+    const { tab } = scripted;
+    await tab.click('.sections a[href="/dms/access-review"]');
+    await tab.page.check(`#account-${id(1)} input`);
+    await tab.click(`#account-${id(33)} a[href*="dealer"]`);
+    await tab.click('.actions a[href*="access-review"]');
+    await tab.page.waitForSelector(`#account-${id(1)} input:checked`);
+    assert.equal(await tab.page.locator("input.select:checked").count(), 1);
+  });
+
   test("a selection loses a role, and another is suspended", async () => {
     const { tab } = maker;
     for (const number of [3, 4, 6, 39]) await tick(number);

@@ -16,6 +16,19 @@ const printButton = document.querySelector("#print");
 printButton?.removeAttribute("hidden");
 printButton?.addEventListener("click", () => print());
 
+// A row's link in the access review leads away and back, which would clear the selection.
+const review = document.querySelector("form#review");
+if (review) {
+  const boxes = [...review.querySelectorAll("input.select")];
+  const kept = new Set(sessionStorage.getItem("review")?.split(" "));
+  sessionStorage.removeItem("review");
+  for (const box of boxes) box.checked ||= kept.has(box.value);
+  review.addEventListener("click", (event) => {
+    const ticked = boxes.filter((box) => box.checked).map((box) => box.value);
+    if (event.target.closest("tbody a")) sessionStorage.setItem("review", ticked.join(" "));
+  });
+}
+
 // Adds a show-password button to each password field.
 for (const box of document.querySelectorAll(".password")) {
   const input = box.querySelector("input");

@@ -271,13 +271,21 @@ impl Policy {
             .any(|(_, value)| value.is_some())
     }
 
-    /// Describes the routine controls that differ in `new`, for auditors. `None` if none does.
+    /// The routine controls, and the other limits of which auditors need the history.
+    fn audited_controls(&self) -> impl Iterator<Item = (&'static str, Option<u64>)> {
+        self.routine_controls().into_iter().chain([
+            ("token_idle_ms", Some(self.token_idle_ms)),
+            ("token_life_ms", Some(self.token_life_ms)),
+            ("drill_interval_ms", self.drill_interval_ms),
+            ("drill_rto_ms", self.drill_rto_ms),
+            ("drill_rpo_ms", self.drill_rpo_ms),
+        ])
+    }
+
+    /// Describes those controls that differ in `new`. `None` if none does.
     pub(crate) fn describe_changed_controls(&self, new: &Self) -> Option<String> {
         let text = |value: Option<u64>| value.map_or_else(|| "off".to_owned(), |it| it.to_string());
-        let pairs = self
-            .routine_controls()
-            .into_iter()
-            .zip(new.routine_controls());
+        let pairs = self.audited_controls().zip(new.audited_controls());
         let changes: Vec<_> = pairs
             .filter(|(old, new)| old != new)
             .map(|((key, old), (_, new))| format!("{key} from {} to {}", text(old), text(new)))

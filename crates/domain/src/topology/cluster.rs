@@ -505,7 +505,9 @@ pub(crate) fn set_policy(
     if counted.have >= counted.need {
         protection::policy_changes(state, context, policy);
         let mut approved = event.approved(counted.act);
-        approved.detail = state.policy.describe_changed_controls(policy);
+        if state.rules().names_changed_controls() {
+            approved.detail = state.policy.describe_changed_controls(policy);
+        }
         put_policy(state, policy);
         effect.events.push(approved);
     }

@@ -12,6 +12,7 @@ use super::access_review::ReviewProgress;
 use super::audit::dropped;
 use super::lists::{EXPORT_PAGE_ROWS, EXPORT_PAGES_MAX};
 use super::{machines, reviews, user_list};
+use crate::batch;
 use crate::i18n::{ConsoleTexts, HoldTexts, ListTexts, holds};
 use crate::web::{ACCESS_REVIEW_PATH, Failure, Login, Reply, Tone, Visit, Width, format};
 
@@ -132,10 +133,14 @@ async fn requests(v: &Visit, login: &Login, l: &ListTexts) -> Items {
     let (mut own, mut all) = (0, 0);
     for _ in 0..EXPORT_PAGES_MAX {
         let page = v.call_as(&login.token, request.clone()).await?;
+        // `approvable_count` counts a review once.
         let sizes = page
             .change_requests
             .iter()
-            .map(|one| one.batch_size.max(1) as usize);
+            .map(|one| match batch::confirmation(one) {
+                Some(_) => 1,
+                None => one.batch_size.max(1) as usize,
+            });
         (own, all) = (page.approvable_count as usize, all + sizes.sum::<usize>());
         if page.next_page_token.is_empty() {
             break;

@@ -20,7 +20,11 @@ review-role-to-remove = Choose a role
 review-remove-selected = Remove role
 review-suspend-selected = Suspend selected
 review-submit-selected = Submit selected
-review-submit-all = Submit all { $count } listed
+review-submit-all =
+    { $count ->
+        [one] Submit the listed account
+       *[other] Submit all { $count } listed
+    }
 review-last-review = Last review
 review-last-review-by = { $day }, by { $maker } and { $checker }
 review-never = Never

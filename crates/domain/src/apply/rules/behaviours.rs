@@ -259,6 +259,8 @@ behaviours! {
         suspends_unused_accounts,
         /// Two people can confirm an account's roles and status, and firms are reminded to.
         reviews_access,
+        /// The record of a new policy names the changes of the controls that auditors ask for.
+        names_changed_controls,
         /// A firm can have machines. Their assertions have a floor, which rises where history is dropped.
         has_machines,
     }

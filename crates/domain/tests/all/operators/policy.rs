@@ -81,4 +81,16 @@ fn trail_names_each_change_of_a_routine_control() {
     );
     assert_eq!(detail_of(None, 4), "password_min_length from 12 to off");
     assert_eq!(detail_of(None, 4), "");
+
+    world.set_policy(Policy {
+        token_idle_ms: 1_800_000,
+        ..world.state.policy().clone()
+    });
+    let loosened = "token_idle_ms from 900000 to 1800000";
+    assert!(
+        world
+            .rows
+            .iter()
+            .any(|row| row.detail.as_deref() == Some(loosened))
+    );
 }

@@ -5,6 +5,7 @@ use tests::administration::Admin;
 use tests::cast::{CHAN, CHEUNG, HO, LEE, NG, SIT, WONG};
 
 use super::{Browser, Page, add_users};
+use crate::portal::home::to_do;
 use crate::portal::requests::{approve, two_administrators};
 
 const REVIEW: &str = "/dms/access-review";
@@ -92,6 +93,13 @@ async fn review_removes_access_at_once_and_one_approval_confirms_what_has_not_ch
     rest.assert_has("To review: 1.");
     let queue = checker.get("/dms/requests").await;
     queue.assert_has("id=\"waiting-requests\">1<");
+    let waits_for_others = "other-requests 1".to_owned();
+    assert!(to_do(&maker).await.contains(&waits_for_others));
+    let items = to_do(&checker).await;
+    assert!(
+        items[0] == "requests 1" && !items[1].starts_with("other"),
+        "{items:?}"
+    );
     let batch = first_batch(&checker).await;
     assert!(row(&batch, LEE.id).contains("Removed ccms/dealer"));
     batch.assert_has("also check</dt><dd>2<");

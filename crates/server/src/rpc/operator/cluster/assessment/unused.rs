@@ -30,7 +30,8 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
         })
         .collect();
     if !canaries.is_empty() {
-        spared.insert(0, format!("{} of the canaries", canaries.len()));
+        let ids = Vec::from_iter(canaries.iter().map(|one| one.id.to_string()));
+        spared.insert(0, format!("the canaries ({})", some_of(&ids)));
     }
     if spared.is_empty() {
         return;
@@ -40,7 +41,7 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
         some_of(&spared)
     );
     let step = Step::command(
-        "have each log in, or replace them",
+        "have each administrator log in, or replace them",
         &format!("account list --status active --unused-days {days}"),
     );
     let finding = Finding::upkeep(Code::UnusedAccountsSpared, Impact::Note, observed);
