@@ -10,14 +10,16 @@ from .rpc import call
 from .world import World
 
 INTERVAL_DAYS = 92
+BATCH_MAX = 500
 
 
 def review_firm(world: World, firm: str) -> list[str]:
     """Returns the ids of the accounts that were confirmed."""
     console, front = Console(world, world.record.people[f"{firm}A0"]), world.front
     maker, checker = console.token(console.maker), console.token(console.checker)
-    page = {"parent": f"participants/{firm}", "page_size": 500}
-    listed = call(console.changes.ListAccountReviews, changes.ListAccountReviewsRequest(**page), maker)
+    parent = f"participants/{firm}"
+    accounts = changes.ListAccountReviewsRequest(parent=parent, page_size=BATCH_MAX)
+    listed = call(console.changes.ListAccountReviews, accounts, maker)
     rows = [
         changes.ConfirmationRow(account=one.account.name, access_etag=one.access_etag)
         for one in listed.account_reviews
@@ -26,9 +28,8 @@ def review_firm(world: World, firm: str) -> list[str]:
         **front.header(console.maker), rows=rows, reason="year"
     )
     batch = call(console.changes.CreateConfirmationRequests, submit, maker).name
-    waiting = call(
-        console.changes.ListChangeRequests, changes.ListChangeRequestsRequest(**page, batch=batch), checker
-    )
+    requests = changes.ListChangeRequestsRequest(parent=parent, page_size=BATCH_MAX, batch=batch)
+    waiting = call(console.changes.ListChangeRequests, requests, checker)
     names = [one.name for one in waiting.change_requests]
     front.step_up(console.checker, checker, auth.STEP_UP_ACT_APPROVE_CHANGE_REQUESTS, names)
     approve = changes.DecideChangeRequestsRequest(

@@ -1,6 +1,6 @@
 //! `account readiness`: reports each participant's progress with 2FA set-up (R8, R10).
 
-use proto::account::v1::{Account, AccountStatus, Authenticator, Channel, Stage};
+use proto::account::v1::{Account, Authenticator, Channel, Stage};
 use proto::admin::v1::{
     AccountFilter, GetReadinessReportRequest, ListUnreadyAccountsRequest, UnreadyReason,
 };
@@ -84,14 +84,7 @@ impl Person {
                 Stage::TwoFactorOnly => "2FA only",
                 Stage::Unspecified => "-",
             },
-            status: match account.status() {
-                AccountStatus::Active => "active",
-                AccountStatus::Suspended => "suspended",
-                AccountStatus::Locked => "locked",
-                AccountStatus::Held => "held",
-                AccountStatus::Deleted => "deleted",
-                AccountStatus::Unspecified => "-",
-            },
+            status: super::shown::status(account.status()),
             account: account.name,
             title: account.title,
             email: account.email,
