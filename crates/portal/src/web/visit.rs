@@ -385,9 +385,8 @@ impl Visit {
 
     /// The page on which the person who is logged in resets a forgotten password.
     pub(crate) fn forgot_url(&self) -> String {
-        let account = self.login_cookie().map_or("", |cookie| &cookie.account);
-        let path = format!("{}/forgot", self.base());
-        format::url(&path, &[("user", format::last_segment(account))])
+        let user = self.login_cookie().map_or("", LoginCookie::known_name);
+        format::url(&format!("{}/forgot", self.base()), &[("user", user)])
     }
 
     fn deadline(&self) -> Deadline {

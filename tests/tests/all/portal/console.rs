@@ -91,7 +91,7 @@ async fn upload_leaver_by_login_name(site: &Site, maker: &Browser, checker: &Bro
         .await;
     let rows = people.body.lines().filter(|row| row.contains(NINE.id));
     let rows: Vec<_> = rows.collect();
-    let end = ",\"email\",\"\",\"nine@firm.example\",\"\",2027-06-30";
+    let end = ",\"email\",\"\",\"nine@firm.example\",\"\",2027-06-30,,,,";
     assert!(rows.len() == 1 && rows[0].ends_with(end), "{rows:?}");
 }
 
