@@ -1,4 +1,6 @@
-"""Advances a cluster's simulated clock, for `scripts/bench-drill --unused`.
+"""Advances a cluster's simulated clock, and prints the seconds by which it was past that time.
+
+It serves `scripts/bench-drill --unused`.
 
 usage: scripts/examples python scripts/lib/advance_clock.py CLUSTER_FOLDER UNIX_SECONDS
 """
@@ -22,6 +24,9 @@ def main(folder: Path, to: int) -> None:
     options = [("grpc.ssl_target_name_override", profile["server_name"])]
     stub = ClockServiceStub(grpc.secure_channel(profile["node"][0]["operator"], tls, options))
     now_ms = stub.GetClock(clock.GetClockRequest(), timeout=CALL_S).clock_time.ToMilliseconds()
+    print(now_ms / 1000 - to)
+    if now_ms >= to * 1000:
+        return
     request_id = uuid.UUID(bytes=now_ms.to_bytes(6) + uuid.uuid7().bytes[6:])
     request = clock.AdvanceClockRequest(request_id=str(request_id))
     request.clock_time.FromSeconds(to)
