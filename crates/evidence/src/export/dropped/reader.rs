@@ -4,11 +4,14 @@
 //! is read on its own: a branch's export, or one from the other side of a promotion. All of a feed's
 //! files are read as one, after the exports.
 
+use std::collections::HashSet;
+
 use credential::keys::checkpoint::PublicKey;
 use credential::keys::keyring::Keyring;
 use domain::State;
 use domain::access::keys::Stage;
 use domain::audit::{Kind, Row, Verdict, sentence};
+use domain::primitives::encoding;
 use domain::removal::MustRepeat;
 use domain::removal::ledger::Cause;
 
@@ -263,20 +266,22 @@ impl TrailReader {
             self.warn(format!("ignored {ignored}"));
         }
         let mut found = self.found;
+        // Parts overlap, and the main line records a branch's removal again under a number of its own.
+        // The signed items come first, so that an unsigned copy never replaces one.
+        let mut seen = HashSet::new();
         for items in [&mut found.signed, &mut found.unsigned] {
             items.sort_by_key(|item| (item.sequence, item.at));
-            items.dedup();
+            items.retain(|item| seen.insert(encode_without_number(item)));
         }
-        found.unsigned.retain(|item| !has_item(&found.signed, item));
         Ok(found)
     }
 }
 
-fn has_item(sorted: &[MustRepeat], item: &MustRepeat) -> bool {
-    let start = sorted.partition_point(|other| other.sequence < item.sequence);
-    let later = sorted.get(start..).unwrap_or_default().iter();
-    let mut same_number = later.take_while(|other| other.sequence == item.sequence);
-    same_number.any(|other| other == item)
+fn encode_without_number(item: &MustRepeat) -> Vec<u8> {
+    encoding::encode(&MustRepeat {
+        sequence: 0,
+        ..item.clone()
+    })
 }
 
 impl PartReader for TrailReader {

@@ -1,7 +1,7 @@
 //! Removed access stays removed after a restore (I13).
 
 use tests::cast::{CHAN, TAM, WONG};
-use tests::cluster::{EAST, S2};
+use tests::cluster::{EAST, S2, WEST};
 
 use super::harness::*;
 use crate::cluster::{ALL, Cluster, tidemark, until, until_ok};
@@ -121,6 +121,10 @@ fn open_branch_stays_a_gap_in_an_export_and_its_removals_come_from_the_feed_i13(
     let (old, grpc) = start();
     let backup = back_up(&old);
     grpc.runtime.block_on(grpc.cluster.session_2());
+    // These records give the removal another number on the branch than on the main line.
+    for _ in 0..5 {
+        assert!(card_works(&grpc, WEST, &TAM));
+    }
     change(&old, &format!("account suspend {}", CHAN.id));
     grpc.runtime.block_on(grpc.cluster.at("2023-06-10 22:50"));
     change(&old, "caller retire operator/carol");
