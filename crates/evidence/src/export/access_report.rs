@@ -19,12 +19,17 @@ pub const PERSON_COLUMNS: &str = "\u{feff}type,value,user_id,name,participant,st
 pub const REVIEW_COLUMNS: &str = ",last_review,reviewed_by,review_approved_by";
 /// The last column of a report of the present.
 pub const LOGIN_COLUMN: &str = ",last_login";
-/// Ends a row that has only a type and a value. Such a row keeps twelve cells, because older releases
-/// would report any other signature row as forged.
-pub const PADDING: &str = ",,,,,,,,,,\r\n";
 const SIGNATURE: &str = "signature,";
 const LINE_BYTES_MAX: u64 = 8_192;
 const HEADING_ROWS_MAX: usize = 100;
+
+/// Returns the end of a row that has only a type and a value, in a file with this first row.
+/// Strict CSV parsers refuse a file whose rows differ in length.
+#[must_use]
+pub fn padding(first_row: &str) -> String {
+    let columns = first_row.split(',').count();
+    ",".repeat(columns.saturating_sub(2)) + "\r\n"
+}
 
 /// Hashes a report as it is written.
 #[derive(Debug, Default)]
@@ -38,11 +43,12 @@ impl ReportSigner {
 
     /// Returns the last row, or `None` if the active key is not loaded.
     #[must_use]
-    pub fn finish(self, keyring: &Keyring) -> Option<String> {
+    pub fn finish(self, keyring: &Keyring, first_row: &str) -> Option<String> {
         let signature = sign_access_report(keyring, &Digest(self.0.finalize().into()))?;
         Some(format!(
-            "{SIGNATURE}{}{PADDING}",
-            HEXLOWER.encode(&signature)
+            "{SIGNATURE}{}{}",
+            HEXLOWER.encode(&signature),
+            padding(first_row)
         ))
     }
 }
@@ -63,6 +69,7 @@ pub fn is_report(beginning: &[u8]) -> bool {
 pub fn verify(file: impl Read, keys: &[PublicKey]) -> io::Result<Option<Vec<(String, String)>>> {
     let (mut file, mut hash) = (BufReader::new(file), Sha256::new());
     let (mut heading, mut line) = (Vec::new(), Vec::new());
+    let mut row_end = String::new();
     for number in 0..usize::MAX {
         line.clear();
         file.by_ref()
@@ -72,11 +79,14 @@ pub fn verify(file: impl Read, keys: &[PublicKey]) -> io::Result<Option<Vec<(Str
             break;
         }
         hash.update(&line);
+        if number == 0 {
+            row_end = padding(&String::from_utf8_lossy(&line));
+        }
         // The heading is unbroken, so that a line within a person's name cannot pose as part of it.
         if number == heading.len() + 1 && number <= HEADING_ROWS_MAX {
             let text = String::from_utf8_lossy(&line);
             let row = text
-                .strip_suffix(PADDING)
+                .strip_suffix(&row_end)
                 .and_then(|row| row.split_once(','));
             let row = row.filter(|(kind, _)| *kind != "account");
             heading.extend(
@@ -86,7 +96,7 @@ pub fn verify(file: impl Read, keys: &[PublicKey]) -> io::Result<Option<Vec<(Str
     }
     let content = Digest(hash.finalize().into());
     let signature = (line.strip_prefix(SIGNATURE.as_bytes()))
-        .and_then(|rest| HEXLOWER.decode(rest.strip_suffix(PADDING.as_bytes())?).ok())
+        .and_then(|rest| HEXLOWER.decode(rest.strip_suffix(row_end.as_bytes())?).ok())
         .unwrap_or_default();
     let is_signed = keys
         .iter()

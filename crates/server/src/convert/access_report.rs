@@ -3,37 +3,55 @@
 use domain::audit::access::{AccountAccess, Origin};
 use domain::schedule::calendar::Zone;
 use evidence::export::access_report::{
-    COLUMNS, LOGIN_COLUMN, PADDING, PERSON_COLUMNS, REVIEW_COLUMNS,
+    COLUMNS, LOGIN_COLUMN, PERSON_COLUMNS, REVIEW_COLUMNS, padding,
 };
 use spreadsheet::{id_cell, text_cell};
 
-/// The rows and columns of a report. The default has a row for each fact, and no last login.
-#[derive(Debug, Clone, Copy, Default)]
+/// The rows and columns of a report.
+#[derive(Debug, Clone, Copy)]
 pub struct ReportLayout {
-    /// One row for each person.
+    /// One row for each person, instead of one for each fact.
     pub by_person: bool,
-    /// Only a report of the present can have it, because the trail does not keep it with the access.
-    pub has_last_login: bool,
+    /// The columns after the twelfth.
+    pub extra: ExtraColumns,
+}
+
+/// The columns at the end of a report.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExtraColumns {
+    /// For older clients, which verify only a file with twelve columns.
+    None,
+    /// The last review, and who made it.
+    Review,
+    /// Only a report of the present can have the last login, because the trail does not keep it with
+    /// the access.
+    ReviewAndLogin,
 }
 
 impl ReportLayout {
-    /// Returns the start of the file, with a row for each type and value.
+    /// Returns the names of the columns, as the file's first row.
     #[must_use]
-    pub fn heading(self, rows: &[(&str, String)]) -> String {
+    pub fn first_row(self) -> String {
         let first = if self.by_person {
             PERSON_COLUMNS
         } else {
             COLUMNS
         };
-        let last = if self.has_last_login {
-            LOGIN_COLUMN
-        } else {
-            ""
-        };
-        let mut text = format!("{first}{REVIEW_COLUMNS}{last}\r\n");
+        match self.extra {
+            ExtraColumns::None => format!("{first}\r\n"),
+            ExtraColumns::Review => format!("{first}{REVIEW_COLUMNS}\r\n"),
+            ExtraColumns::ReviewAndLogin => format!("{first}{REVIEW_COLUMNS}{LOGIN_COLUMN}\r\n"),
+        }
+    }
+
+    /// Returns the start of the file, with a row for each type and value.
+    #[must_use]
+    pub fn heading(self, rows: &[(&str, String)]) -> String {
+        let mut text = self.first_row();
+        let end = padding(&text);
         text.extend(
             rows.iter()
-                .map(|(kind, value)| format!("{kind},{}{PADDING}", text_cell(value))),
+                .map(|(kind, value)| format!("{kind},{}{end}", text_cell(value))),
         );
         text
     }
@@ -56,6 +74,9 @@ impl ReportLayout {
         kind: &str,
         is_reviewed: bool,
     ) -> String {
+        if self.extra == ExtraColumns::None {
+            return "\r\n".to_owned();
+        }
         let review = access.review.as_ref().filter(|_| is_reviewed);
         let mut text = review.map_or_else(
             || ",,,".to_owned(),
@@ -65,7 +86,7 @@ impl ReportLayout {
                 format!(",{},{maker},{checker}", zone.format(one.at))
             },
         );
-        if self.has_last_login {
+        if self.extra == ExtraColumns::ReviewAndLogin {
             let at = access.account.last_login.filter(|_| kind == "account");
             text.push(',');
             text.extend(at.map(|at| zone.format(at)));

@@ -50,8 +50,10 @@ fn progress(cluster: &Cluster) -> Vec<String> {
 fn reported(cluster: &Cluster, name: &str) -> usize {
     let file = cluster.path(name).display().to_string();
     run(cluster, &format!("audit access {file}"));
-    let text = fs::read_to_string(file).unwrap();
-    text.matches(",\"operator alice\",\"operator bob\",\r\n")
+    // This parser refuses rows of different lengths.
+    let mut reader = csv::Reader::from_path(file).unwrap();
+    let rows = reader.records().map(Result::unwrap);
+    rows.filter(|row| [&row[13], &row[14]] == ["operator alice", "operator bob"])
         .count()
 }
 

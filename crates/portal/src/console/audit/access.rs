@@ -97,6 +97,7 @@ pub(in crate::console) async fn download(v: Visit) -> Reply {
         when: (!date.is_empty()).then(|| When::Date(date.to_owned())),
         archives: 0,
         by_person,
+        with_reviews: true,
     };
     let (file, summary) = match v
         .config()

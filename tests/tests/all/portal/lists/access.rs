@@ -8,6 +8,7 @@ use proto::admin::v1::account_service_client::AccountServiceClient;
 use proto::admin::v1::{AccountRow, SearchAccountsRequest};
 use proto::audit::v1::ExportAccessReportRequest;
 use proto::audit::v1::audit_service_client::AuditServiceClient;
+use proto::audit::v1::export_access_report_request::When;
 use proto::operator::v1::Answer;
 use tests::Cluster;
 use tests::calls::{send, send_as};
@@ -131,6 +132,42 @@ async fn firm_sees_only_its_own_access_and_its_reviews_stay_off_the_operators_st
     cluster.suspend(&admin, &HO).await.unwrap();
     let reasons = cluster.status(1).await.reasons;
     assert!(!reasons.concat().contains("review"), "{reasons:?}");
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn report_has_rows_of_one_length_and_more_than_twelve_columns_only_on_request() {
+    let cluster = Box::pin(Cluster::pair()).await;
+    cluster.serves_at("2023-06-10 18:00").await;
+    cluster.at("2023-06-11 09:00").await;
+    let operator = cluster.operators_at(EAST);
+    let yesterday = Some(When::Date("2023-06-10".to_owned()));
+    for by_person in [false, true] {
+        for (with_reviews, when, columns) in [
+            (false, None, 12),
+            (true, None, 16),
+            (true, yesterday.clone(), 15),
+        ] {
+            let request = ExportAccessReportRequest {
+                when,
+                by_person,
+                with_reviews,
+                ..report_of("C00001")
+            };
+            let call = rpc!(AuditServiceClient::export_access_report);
+            let mut parts = Box::pin(send(&operator, &request, call)).await.unwrap();
+            let mut file = Vec::new();
+            while let Some(part) = parts.message().await.unwrap() {
+                file.extend(part.chunk);
+            }
+            let text = String::from_utf8(file).unwrap();
+            assert!(text.contains(CHAN.id), "{text}");
+            for row in text.lines() {
+                let unquoted: String = row.split('"').step_by(2).collect();
+                assert_eq!(unquoted.split(',').count(), columns, "{row}");
+            }
+        }
+    }
     cluster.end().await;
 }
 

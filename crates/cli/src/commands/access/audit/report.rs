@@ -36,6 +36,7 @@ pub(super) async fn run(flags: &Access, output: Output) -> Result<(), Failure> {
         when: date.or(flags.at.map(|at| When::Time(at.resolve()))),
         archives,
         by_person: false,
+        with_reviews: true,
     };
     let (mut file, mut summary) = (OutputFile::create(&flags.file)?, None);
     let request = node.request(message, None);

@@ -17,8 +17,9 @@ use proto::audit::v1::{self as wire, AuditGapKind};
 use tokio::sync::{Semaphore, mpsc};
 
 use super::archives::{LOADED, LoadedArchives};
+use crate::convert;
+use crate::convert::access_report::{ExtraColumns, ReportLayout};
 use crate::convert::status::{Field, Refusal};
-use crate::convert::{self, access_report::ReportLayout};
 use crate::edge::Edge;
 use crate::edge::request::RpcCall;
 use crate::rpc::audit::{ROWS_PER_READ, ResponseStream, Source, coverage, unavailable};
@@ -121,9 +122,13 @@ pub(in crate::rpc::audit) async fn export(
     heading.extend(unread.map(|range| ("note", format!("older origins are unknown: {range}"))));
     let layout = ReportLayout {
         by_person: call.body.by_person,
-        has_last_login: at == now,
+        extra: match (call.body.with_reviews, at == now) {
+            (false, _) => ExtraColumns::None,
+            (true, false) => ExtraColumns::Review,
+            (true, true) => ExtraColumns::ReviewAndLogin,
+        },
     };
-    if layout.has_last_login {
+    if layout.extra == ExtraColumns::ReviewAndLogin {
         heading.push(("last-login", LAST_LOGIN_NOTE.to_owned()));
     }
     let mut text = layout.heading(&heading);
@@ -150,18 +155,17 @@ pub(in crate::rpc::audit) async fn export(
             }
         }
         signer.update(text.as_bytes());
-        let last =
-            signer
-                .finish(edge.keyring())
-                .map(|signature| wire::ExportAccessReportResponse {
-                    chunk: (text + &signature).into_bytes(),
-                    summary: Some(wire::AccessReportSummary {
-                        time: Some(convert::time(report.at)),
-                        account_count,
-                        gaps: report.gaps,
-                        unread_records: report.unread.unwrap_or_default(),
-                    }),
-                });
+        let last = signer
+            .finish(edge.keyring(), &layout.first_row())
+            .map(|signature| wire::ExportAccessReportResponse {
+                chunk: (text + &signature).into_bytes(),
+                summary: Some(wire::AccessReportSummary {
+                    time: Some(convert::time(report.at)),
+                    account_count,
+                    gaps: report.gaps,
+                    unread_records: report.unread.unwrap_or_default(),
+                }),
+            });
         let no_key = "the key file has no key for signing; run tidemark key list";
         let last = last.ok_or_else(|| edge.status(Refusal::Internal(no_key.to_owned())));
         sender.send_timeout(last, WAIT_MAX).await.ok()

@@ -12,7 +12,7 @@ use domain::{ParticipantId, UnixMs};
 use evidence::counted;
 use evidence::export::joined::{LinearTrail, MAIN, RowSink, RowSpool, TrailJoiner};
 use proto::audit::v1::LoadArchivesRequest;
-use server::convert::access_report::ReportLayout;
+use server::convert::access_report::{ExtraColumns, ReportLayout};
 use typed_text::identifier;
 
 use super::{UNSIGNED, print_warnings};
@@ -174,7 +174,10 @@ fn write_file(
 ) -> Result<u64, Failure> {
     let failed = |error: std::io::Error| file_failure("write", path, &error);
     let mut file = BufWriter::new(OutputFile::create(path)?);
-    let layout = ReportLayout::default();
+    let layout = ReportLayout {
+        by_person: false,
+        extra: ExtraColumns::Review,
+    };
     let mut text = layout.heading(heading);
     file.write_all(text.as_bytes()).map_err(failed)?;
     let mut accounts = 0;
