@@ -33,6 +33,9 @@ const MONTHS: [&str; 12] = [
 /// A year outside these is a typing error.
 const YEARS: std::ops::Range<i16> = 1900..2200;
 
+/// Splits off a leading date, if the text has one.
+type DateReader = fn(&str) -> Result<Option<(Day, &str)>, String>;
+
 /// The content of one line, without its comment.
 struct Entry<'a> {
     /// The first and last day of each range. They are equal for a single date.
@@ -62,10 +65,16 @@ impl<'a> Entry<'a> {
     fn parse(content: &'a str) -> Result<Self, String> {
         let mut rest = skip_list_signs(content);
         rest = strip_word(rest, &["from"]).unwrap_or(rest);
+        // After `2027-07-05`, a date in words belongs to the name, as in `July 4, 2027 (observed)`.
+        let date: DateReader = if starts_with_year(rest) {
+            date_after_year
+        } else {
+            any_date
+        };
         let mut ranges = Vec::new();
         loop {
             let (first, after) = date(rest)?.ok_or_else(|| not_a_date(rest))?;
-            let (last, after) = range_end(first, after)?.unwrap_or((first, after));
+            let (last, after) = range_end(first, after, date)?.unwrap_or((first, after));
             check_range(first, last)?;
             ranges.push((first, last));
             rest = skip_list_signs(after);
@@ -176,8 +185,20 @@ fn date_before_year(text: &str) -> Option<(Day, &str)> {
     Some((Day(typed_text::date(date).ok().filter(|_| is_whole)?), rest))
 }
 
+fn starts_with_year(text: &str) -> bool {
+    digits(text).0.len() == 4
+}
+
+fn date_after_year(text: &str) -> Result<Option<(Day, &str)>, String> {
+    if starts_with_year(text) {
+        any_date(text)
+    } else {
+        Ok(None)
+    }
+}
+
 /// Splits off a date, unless its day and month could be confused.
-fn date(text: &str) -> Result<Option<(Day, &str)>, String> {
+fn any_date(text: &str) -> Result<Option<(Day, &str)>, String> {
     let (year, rest) = digits(text);
     let rest = rest.strip_prefix(['-', '/', '.', '年']);
     let (day, rest) = if let Some((month, day, rest)) =
@@ -231,7 +252,7 @@ fn skip_list_signs(text: &str) -> &str {
 }
 
 /// Splits off the end of a range, if the text after its first day continues with one.
-fn range_end(first: Day, text: &str) -> Result<Option<(Day, &str)>, String> {
+fn range_end(first: Day, text: &str, date: DateReader) -> Result<Option<(Day, &str)>, String> {
     let spaced = text.trim_start();
     let after_word = strip_word(spaced, &RANGE_WORDS);
     // ISO 8601 writes an interval with a slash. With spaces, its meaning is unclear.

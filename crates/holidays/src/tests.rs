@@ -58,6 +58,10 @@ fn ranges_and_lists_load_every_day_with_its_name() {
     }
     let named = read("2028-07-04 - 4th of July\n2028-04-04 Tomb Sweeping Day");
     assert_eq!(dates(&named), "2028-04-04 2028-07-04");
+    for sign in ["", "- "] {
+        let observed = read(&format!("2026-07-03 {sign}July 4, 2026 (observed)"));
+        assert_eq!(dates(&observed), "2026-07-03");
+    }
 }
 
 #[test]
