@@ -75,12 +75,14 @@ pub fn blocks(state: &State, of: &AccessTarget, removal: &Removal) -> bool {
 #[must_use]
 pub fn blocks_all(state: &State, of: &AccessTarget) -> bool {
     match state.rules().holds_removals() {
-        true => on(state, of).any(|(_, held)| {
-            matches!(held, Removal::Suspension | Removal::Deletion)
-                || matches!(held, Removal::Leaving(date) if date.ends_at <= state.header.clock)
-        }),
+        true => on(state, of).any(|(_, held)| blocks_every_login(state, held)),
         false => state.holds.get(of).is_some(),
     }
+}
+
+pub(super) fn blocks_every_login(state: &State, held: &Removal) -> bool {
+    matches!(held, Removal::Suspension | Removal::Deletion)
+        || matches!(held, Removal::Leaving(date) if date.ends_at <= state.header.clock)
 }
 
 /// Whether the caller's registration is on hold.

@@ -17,6 +17,7 @@ use crate::auth::login;
 use crate::directory::{notice, participant};
 use crate::primitives::id::{AccountId, ParticipantId};
 use crate::primitives::time::UnixMs;
+use crate::removal::AccessTarget;
 use crate::schedule::calendar::Day;
 use crate::state::State;
 
@@ -165,12 +166,33 @@ pub(crate) fn void_warnings(state: &mut State) {
     }
 }
 
+/// Voids the warnings of an account or a firm whose logins a hold has blocked.
+pub(crate) fn void_warnings_of(state: &mut State, target: &AccessTarget) {
+    let accounts: Vec<&Account> = if let AccessTarget::Participant(firm) = target {
+        state.accounts_of(firm, &AccountId::first()).collect()
+    } else if let AccessTarget::Account(id) = target {
+        state.account(id).into_iter().collect()
+    } else {
+        return;
+    };
+    let warned = accounts
+        .into_iter()
+        .filter(|one| one.usage.warning.is_some());
+    for mut account in warned.cloned().collect::<Vec<_>>() {
+        account.usage.warning = None;
+        state.put_account(account);
+    }
+}
+
 /// Voids every warning if the new policy allows more time than they announced.
 pub(crate) fn follow_policy(state: &mut State, policy: &Policy) {
-    let old = state.policy.suspend_unused_days;
-    if (policy.suspend_unused_days).is_none_or(|days| Some(days) > old) {
+    if (policy.suspend_unused_days).is_none_or(|days| is_longer_limit(state, days)) {
         void_warnings(state);
     }
+}
+
+fn is_longer_limit(state: &State, days: u32) -> bool {
+    Some(days) > state.policy.suspend_unused_days
 }
 
 /// Sets back the times that a wrong clock wrote, which would keep an unused account active.
@@ -208,6 +230,8 @@ pub struct UnusedRule<'a> {
     overdue_before: UnixMs,
     /// The last day of a warning that is given today.
     last_day: Day,
+    /// Whether it previews a longer limit than the policy's, which would void every warning.
+    voids_warnings: bool,
 }
 
 impl<'a> UnusedRule<'a> {
@@ -220,6 +244,7 @@ impl<'a> UnusedRule<'a> {
     /// Returns the rule for a limit of `days`; `None` if a date cannot be represented.
     #[must_use]
     pub fn new(state: &'a State, days: u32, now: UnixMs) -> Option<Self> {
+        let voids_warnings = is_longer_limit(state, days);
         let zone = &state.calendar.zone;
         let (today, days, notice) = (zone.day_of(now)?, i64::from(days), i64::from(WARNING_DAYS));
         Some(Self {
@@ -228,6 +253,7 @@ impl<'a> UnusedRule<'a> {
             warned_before: zone.start_of(today.plus_days(notice + 1 - days)?)?,
             overdue_before: zone.start_of(today.plus_days(-days)?)?,
             last_day: today.plus_days(notice)?,
+            voids_warnings,
         })
     }
 
@@ -239,7 +265,8 @@ impl<'a> UnusedRule<'a> {
         if !self.was_last_used_before(account, self.warned_before) {
             return None;
         }
-        let Some(warning) = standing_warning(self.state, account, self.now) else {
+        let warning = standing_warning(self.state, account, self.now);
+        let Some(warning) = warning.filter(|_| !self.voids_warnings) else {
             return is_subject(self.state, account).then_some(Step::Warn);
         };
         let is_overdue = self.was_last_used_before(account, self.overdue_before);

@@ -506,6 +506,9 @@ impl HoldRelease {
         }
         self.keys(&item)
             .extend(lasting.is_empty().then(|| item.key()));
+        if (item.held.iter()).any(|held| super::hold::blocks_every_login(state, held)) {
+            crate::directory::account::unused::void_warnings_of(state, &item.change.of);
+        }
         item.held = lasting;
         super::lasting::record_answer(state, &item);
         state.items.set(item);

@@ -9,7 +9,7 @@ use domain::directory::account::unused::{self, UnusedRule};
 use domain::directory::account::{self, By, Class, Imported};
 use domain::directory::change_request::Act;
 use domain::directory::{notice, participant};
-use domain::removal::{ItemCollector, record_commands};
+use domain::removal::{self, ItemCollector, Selection, Waiver, record_commands};
 use domain::schedule::calendar::Day;
 use domain::topology::cluster;
 use domain::topology::promotion::Loss;
@@ -162,6 +162,23 @@ fn turning_the_key_on_suspends_nobody_for_two_weeks() {
 }
 
 #[test]
+fn preview_of_a_longer_limit_counts_the_accounts_that_are_warned_again() {
+    let mut world = limited();
+    pass_on(&mut world, 400);
+    let count = |days| {
+        UnusedRule::new(&world.state, days, world.now)
+            .unwrap()
+            .count_to_warn()
+    };
+    assert_eq!(
+        [LIMIT - 1, LIMIT, 2 * LIMIT].map(count),
+        [0, 0, USERS.len()]
+    );
+    set_limit(&mut world, Some(2 * LIMIT));
+    assert_eq!(pass(&mut world).0, USERS);
+}
+
+#[test]
 fn entry_skips_an_account_that_was_used_since_the_pass_read_it() {
     let mut world = warned();
     world.at(midnight(91));
@@ -241,10 +258,37 @@ fn machine_stays_active_by_getting_a_token_and_its_firm_is_told_first() {
     );
 }
 
+/// Holds a removal that was dropped before the warnings, and then gives the access back.
+fn hold_and_waive(world: &mut World, remove: fn(&mut World)) {
+    let mut old = world.clone();
+    old.rows.clear();
+    remove(&mut old);
+    let mut collector = ItemCollector::default();
+    old.rows.iter().for_each(|row| collector.add(row));
+    let history = promote(world);
+    assert_eq!(pass(world).0, USERS);
+    for command in record_commands(&history, collector.finish(), None) {
+        world.done(&node(), command);
+    }
+    let all = Selection::Matching {
+        actor: None,
+        from: None,
+        until: None,
+    };
+    let waive = Command::Removal(removal::Command::Waive {
+        waiver: Box::new(Waiver::from_state(&world.state, &history, all, false)),
+        reason: "a mistake".to_owned(),
+    });
+    for who in ["ann", "ben"] {
+        world.done(&operator(who), waive.clone());
+    }
+    assert!(last_day(world, "BU1").is_some());
+}
+
 #[test]
 fn warning_is_void_wherever_its_answer_may_have_been_lost_or_impossible() {
     type Incident = fn(&mut World);
-    let incidents: [(&str, Incident); 6] = [
+    let incidents: [(&str, Incident); 8] = [
         ("a promotion with loss", |world| drop(promote(world))),
         ("a restore", |world| *world = crate::sso::restore(world)),
         ("a clock repair", |world| {
@@ -263,6 +307,14 @@ fn warning_is_void_wherever_its_answer_may_have_been_lost_or_impossible() {
             for who in ["ann", "ben"] {
                 world.approve_firm_change(who, "A", participant::ParticipantChange::Resume);
             }
+        }),
+        ("a hold", |world| {
+            hold_and_waive(world, |old| {
+                drop(old.suspend(&operator("ann"), None, "AU1"))
+            });
+        }),
+        ("a hold on the firm", |world| {
+            hold_and_waive(world, |old| drop(old.suspend_firm("ann", "A")));
         }),
     ];
     for (name, incident) in incidents {
