@@ -8,6 +8,7 @@ use crate::apply::rules::Rules;
 use crate::auth::authenticator::passkey;
 use crate::auth::factor::Channel;
 use crate::auth::{refused_passwords, used_steps};
+use crate::directory::access_review;
 use crate::directory::account::review::Review;
 use crate::directory::account::{Account, By, Class, Status, transfer};
 use crate::directory::change_request;
@@ -347,6 +348,7 @@ impl State {
     /// notices for its owner (S28).
     pub(crate) fn put_account(&mut self, mut account: Account) {
         refused_passwords::update_history(self, &mut account);
+        access_review::follow_account(self, &mut account);
         let id = account.id.clone();
         let former = self.accounts.set(account);
         if let Some(written) = &mut self.written_accounts {

@@ -59,7 +59,7 @@ impl ReportLayout {
     /// Appends the row or rows of one account.
     pub fn write(self, text: &mut String, access: &AccountAccess<'_>, zone: &Zone) {
         if self.by_person {
-            write_person(text, access, zone);
+            write_person(text, access, zone, self);
             text.push_str(&self.row_end(access, zone, "account", true));
         } else {
             write_facts(text, access, zone, self);
@@ -146,13 +146,19 @@ fn write_facts(text: &mut String, access: &AccountAccess<'_>, zone: &Zone, layou
 }
 
 /// Appends the first twelve cells of an account's single row.
-fn write_person(text: &mut String, access: &AccountAccess<'_>, zone: &Zone) {
+fn write_person(text: &mut String, access: &AccountAccess<'_>, zone: &Zone, layout: ReportLayout) {
     let account = access.account;
     let lines = |kind: &'static str| access.lines.iter().filter(move |line| line.kind == kind);
+    // The row ends with the review, which would otherwise seem to cover a later role.
+    let shows_review = layout.extra != ExtraColumns::None && access.review.is_some();
     let list = |kind| {
-        let values = lines(kind).map(|line| match line.blocked {
-            Some(why) => format!("{} ({why})", line.value),
-            None => line.value.clone(),
+        let values = lines(kind).map(|line| {
+            let is_new = shows_review && kind == "role" && !line.is_reviewed;
+            let marks = line
+                .blocked
+                .into_iter()
+                .chain(is_new.then_some("not-reviewed"));
+            marks.fold(line.value.clone(), |text, mark| format!("{text} ({mark})"))
         });
         text_cell(&values.collect::<Vec<_>>().join("; "))
     };

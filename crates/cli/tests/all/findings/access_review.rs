@@ -8,9 +8,9 @@ use serde_json::Value;
 use super::reader::READER;
 use super::upkeep::{DAY_MS, pass, single_centre};
 use crate::cluster::{Cluster, tidemark, until};
-use crate::exit::{ALREADY, DONE};
+use crate::exit::{ALREADY, DONE, REFUSED};
 use crate::failover::loss::harness::{
-    approve_twice, back_up, change, export, restore, run, save, words,
+    approve_twice, back_up, change, export, restore, reviewed_accounts, run, save, words,
 };
 
 const SUBMIT: &str = "account review --administrators";
@@ -46,17 +46,6 @@ fn progress(cluster: &Cluster) -> Vec<String> {
     all.map(|one| describe(one).replace('"', "")).collect()
 }
 
-/// The number of accounts for which the signed report names both reviewers.
-fn reported(cluster: &Cluster, name: &str) -> usize {
-    let file = cluster.path(name).display().to_string();
-    run(cluster, &format!("audit access {file}"));
-    // This parser refuses rows of different lengths.
-    let mut reader = csv::Reader::from_path(file).unwrap();
-    let rows = reader.records().map(Result::unwrap);
-    rows.filter(|row| [&row[13], &row[14]] == ["operator alice", "operator bob"])
-        .count()
-}
-
 #[test]
 fn late_review_of_administrators_ends_with_two_commands_for_all_firms() {
     let cluster = two_firms();
@@ -77,7 +66,7 @@ fn late_review_of_administrators_ends_with_two_commands_for_all_firms() {
 
     change(&cluster, "account suspend F1B");
     assert_eq!(run(&cluster, &format!("{approve} --dry-run"))["decided"], 2);
-    assert_eq!(reported(&cluster, "before.csv"), 0);
+    assert_eq!(reviewed_accounts(&cluster, "before.csv"), 0);
     let left_out = "participants/F1/delegatedAdmins/F1B: left out";
     cluster.expect(
         &words(&approve),
@@ -95,7 +84,7 @@ fn late_review_of_administrators_ends_with_two_commands_for_all_firms() {
         run(&cluster, "account reviews")["acts"],
         serde_json::json!([])
     );
-    assert_eq!(reported(&cluster, "after.csv"), 3);
+    assert_eq!(reviewed_accounts(&cluster, "after.csv"), 3);
     let trail = export(&cluster, "trail.audit");
     let keys = cluster.expect(&["key", "list"], DONE, &[]);
     let key = keys.split_whitespace().find(|word| word.len() == 64);
@@ -106,6 +95,17 @@ fn late_review_of_administrators_ends_with_two_commands_for_all_firms() {
             &format!("audit verify {file} --key {}", key.unwrap()),
         );
     }
+}
+
+#[test]
+fn approval_fails_if_every_account_has_changed() {
+    let cluster = two_firms();
+    let made = change(&cluster, &format!("{SUBMIT} --participant F2"));
+    change(&cluster, "account suspend F2A");
+    let request = made["request"].as_str().unwrap();
+    let approve = format!("request approve {request} --as bob --output json");
+    cluster.expect(&words(&approve), REFUSED, &["CHANGE_REQUEST_OUTDATED"]);
+    assert_eq!(progress(&cluster), ["F1 open 2", "F2 open 1"]);
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn confirmation_that_a_restore_loses_is_open_again_and_in_no_report() {
     let mut old = two_firms();
     let backup = back_up(&old);
     run(&old, &format!("request approve {} --as bob", submit(&old)));
-    assert_eq!(reported(&old, "old.csv"), 3);
+    assert_eq!(reviewed_accounts(&old, "old.csv"), 3);
     let trail = export(&old, "old.audit");
     old.kill(&[1]);
     let new = Cluster::start_nodes(&[1], || {
@@ -144,5 +144,5 @@ fn confirmation_that_a_restore_loses_is_open_again_and_in_no_report() {
         new
     });
     assert_eq!(progress(&new), ["F1 open 2", "F2 open 1"]);
-    assert_eq!(reported(&new, "new.csv"), 0);
+    assert_eq!(reviewed_accounts(&new, "new.csv"), 0);
 }

@@ -132,13 +132,12 @@ impl AccessReport {
             origin: origin.clone(),
             is_reviewed: kind == "account",
         };
-        let review = own.iter().find_map(|(fact, origin)| {
+        let review = own.iter().find_map(|(fact, _)| {
             let AccessFact::Reviewed(review) = fact else {
                 return None;
             };
-            Some((&**review, origin))
+            Some(&**review)
         });
-        let sequence = |origin: &Option<Arc<Origin>>| origin.as_ref().map(|one| one.sequence);
         let mut lines = vec![
             line("account", class, None, created),
             line("status", status, None, &since),
@@ -153,11 +152,9 @@ impl AccessReport {
                 Entitlement::Authenticator(_, ChannelKind::Passkey, _) => ("method", "passkey"),
                 Entitlement::Role(role) => ("role", &*role.to_string()),
             };
-            // A role that was removed and granted again is newer than the review.
-            let is_reviewed = review.is_some_and(|(review, reviewed)| {
-                matches!(one, Entitlement::Role(role) if review.roles.contains(role))
-                    && sequence(origin) <= sequence(reviewed)
-            });
+            let is_reviewed = review.is_some_and(
+                |review| matches!(one, Entitlement::Role(role) if review.roles.contains(role)),
+            );
             lines.push(AccessLine {
                 is_reviewed,
                 ..line(kind, value, self.blocked(one, [&own, &firm]), origin)
@@ -174,7 +171,7 @@ impl AccessReport {
             status,
             lines,
             leaves: dates.min_by_key(|(at, _)| *at),
-            review: review.map(|(review, _)| review.clone()),
+            review: review.cloned(),
         })
     }
 

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::index::ReviewIndex;
-use crate::directory::account::{Account, By, Class};
+use crate::directory::account::{Account, By, Class, leaving};
 use crate::primitives::id::{AccountId, ParticipantId};
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::Day;
@@ -32,15 +32,19 @@ pub struct LastReview {
     pub maker: By,
     /// The person who approved it.
     pub checker: By,
-    /// The roles that they confirmed.
+    /// The roles that they confirmed, and that the account has kept since.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub roles: BTreeSet<Role>,
+    /// Whether they saw the account suspended, or past its leaving date.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_suspended: bool,
 }
 
 /// The event from which an account's next review counts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReviewMark {
-    /// The account was created or recovered while the policy had an interval.
+    /// The account was created or recovered while the policy had an interval, or its confirmation of
+    /// this time has ended.
     Joined(UnixMs),
     /// Its access was confirmed.
     Confirmed(LastReview),
@@ -117,6 +121,27 @@ fn interval_ms(state: &State) -> Option<u64> {
 #[must_use]
 pub fn last_review(account: &Account) -> Option<&LastReview> {
     account.review.as_ref()?.confirmation()
+}
+
+/// Whether a reviewer sees the account as suspended.
+pub(crate) fn is_suspended(state: &State, account: &Account) -> bool {
+    !account.active() || leaving::has_left(state, account)
+}
+
+/// Narrows the confirmation of an account that is about to be stored, so that it never covers access
+/// that was given back later.
+pub(crate) fn follow_account(state: &State, account: &mut Account) {
+    let is_resumed =
+        last_review(account).is_some_and(|one| one.is_suspended && !is_suspended(state, account));
+    let Some(mark) = account.review.as_deref_mut() else {
+        return;
+    };
+    if is_resumed {
+        // The account is open again, and keeps its due date.
+        *mark = ReviewMark::Joined(mark.at());
+    } else if let ReviewMark::Confirmed(review) = mark {
+        review.roles.retain(|role| account.roles.contains(role));
+    }
 }
 
 /// Whether the account belongs in a review now: it was never confirmed, or has entered the last third

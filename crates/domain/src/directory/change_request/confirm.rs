@@ -14,7 +14,7 @@ use crate::apply::Effect;
 use crate::apply::outcome::{self, Rejection};
 use crate::audit::{Event, Kind};
 use crate::auth::change;
-use crate::directory::access_review::{LastReview, ReviewMark};
+use crate::directory::access_review::{self, LastReview, ReviewMark};
 use crate::directory::account::review::{self, Review, ReviewId};
 use crate::directory::account::{Account, By, leaving};
 use crate::line::LineId;
@@ -67,6 +67,7 @@ impl Confirmation {
             maker: maker.clone(),
             checker: checker.clone(),
             roles: self.roles.clone(),
+            is_suspended: self.is_suspended,
         })));
     }
 }
@@ -156,7 +157,7 @@ fn drafts(
         let own = removals.get(&new.account).into_iter().flatten();
         let act = Act::ConfirmAccess(Box::new(Confirmation {
             roles: account.map(|one| one.roles.clone()).unwrap_or_default(),
-            is_suspended: account.is_some_and(|one| !one.active() || leaving::has_left(state, one)),
+            is_suspended: account.is_some_and(|one| access_review::is_suspended(state, one)),
             removals: own.map(|removal| removal.id).collect(),
         }));
         let new_request = NewRequest {

@@ -134,6 +134,15 @@ async fn review_removes_access_at_once_and_one_approval_confirms_what_has_not_ch
                 .all(String::is_empty)
         );
     }
+    let act = Act::GrantRole("ccms/clerk".to_owned());
+    cluster
+        .apply_change([&tokens[0], &tokens[1]], &CHAN.resource(), act)
+        .await;
+    let file = maker.get("/dms/audit/access.csv?view=people").await;
+    assert_eq!(
+        report_row(&file, CHAN.id)[8],
+        "ccms/clerk (not-reviewed); ccms/dealer"
+    );
     cluster.session_2().await;
     let maker = site.logged_in(&CHEUNG).await;
     let list = maker.get(REVIEW).await;

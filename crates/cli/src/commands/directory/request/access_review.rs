@@ -14,7 +14,7 @@ use super::args::Decide;
 use super::signed_act;
 use crate::commands::directory::account::shown;
 use crate::commands::directory::reviewed::ReviewedAccount;
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::operator::approval::LinePosition;
 use crate::operator::{Operator, read_response};
 use crate::render::Output;
@@ -141,9 +141,15 @@ impl ReviewBatch {
             }
             decided += 1;
         }
+        if decided == 0 && !left_out.is_empty() {
+            let what = "nothing is confirmed: every account changed after the review was submitted";
+            return Err(Failure::new(Exit::Refused, what)
+                .with_reason(ErrorReason::ChangeRequestOutdated.as_str())
+                .next("have the review submitted again"));
+        }
         let state = match decision {
-            ReviewDecision::Approve(_) if decided > 0 => "approved",
-            ReviewDecision::Approve(_) | ReviewDecision::Reject(_) => "rejected",
+            ReviewDecision::Approve(_) => "approved",
+            ReviewDecision::Reject(_) => "rejected",
             ReviewDecision::Withdraw => "withdrawn",
         };
         let mut document = json!({

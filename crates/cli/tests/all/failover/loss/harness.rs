@@ -200,6 +200,17 @@ pub(super) fn forge(feed: &mut Vec<String>, mut row: Row) {
     feed.push(json!({ "line": "main", "hash": row.hash().to_string(), "record": row }).to_string());
 }
 
+/// The number of accounts for which the signed report names Alice and Bob as the reviewers.
+pub(crate) fn reviewed_accounts(cluster: &Cluster, name: &str) -> usize {
+    let file = cluster.path(name).display().to_string();
+    run(cluster, &format!("audit access {file}"));
+    // This parser refuses rows of different lengths.
+    let mut reader = csv::Reader::from_path(file).unwrap();
+    let rows = reader.records().map(Result::unwrap);
+    rows.filter(|row| [&row[13], &row[14]] == ["operator alice", "operator bob"])
+        .count()
+}
+
 pub(crate) fn save(cluster: &Cluster, name: &str, content: impl AsRef<[u8]>) -> String {
     std::fs::write(cluster.path(name), content).unwrap();
     cluster.path(name).display().to_string()

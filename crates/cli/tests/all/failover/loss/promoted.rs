@@ -327,3 +327,28 @@ fn machine_that_was_believed_lost_reports_its_removals_after_it_is_wiped_i13() {
     wait_for(&cluster, "status --nodes --node 4", "is on hold");
     assert!(card_works(&grpc, WEST, &TAM) && !card_works(&grpc, WEST, &CHAN));
 }
+
+#[test]
+fn confirmation_that_a_promotion_loses_is_open_again_and_in_no_report() {
+    let (mut cluster, grpc) = start();
+    degrade(&mut cluster);
+    let made = change(&cluster, "account review --administrators --node 1");
+    let request = made["request"].as_str().unwrap();
+    run(&cluster, &format!("request approve {request} --as bob"));
+    assert!(reviewed_accounts(&cluster, "old.csv") > 0);
+    let trail = export(&cluster, "old.audit");
+    fail_over(&mut cluster, "bob");
+    until("west serves", || card_works(&grpc, WEST, &TAM));
+
+    let (_, answer) = history(&cluster, "promotion");
+    run(&cluster, &format!("{answer} --audit {trail}"));
+    run(&cluster, &format!("{answer} --repeat-all"));
+    assert!(
+        !card_works(&grpc, WEST, &CHAN),
+        "the dropped records were read"
+    );
+    assert_eq!(reviewed_accounts(&cluster, "new.csv"), 0);
+    let listed = run(&cluster, "account reviews --access");
+    let groups = listed["access_reviews"].as_array().unwrap();
+    assert!(!groups.is_empty() && groups.iter().all(|one| one["state"] == "open"));
+}

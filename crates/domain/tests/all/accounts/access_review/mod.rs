@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::rules::{V7, V8};
 use domain::audit::Kind;
-use domain::directory::access_review::last_review;
+use domain::directory::access_review::{is_open, last_review};
 use domain::directory::account::{self, Account, By};
 use domain::directory::change_request::confirm::{self, NewConfirmation, WAITING_MAX};
 use domain::directory::change_request::{
@@ -326,4 +326,25 @@ fn report_has_the_review_of_its_own_time_and_not_for_a_role_granted_since() {
     }
     let kept = all[..2].to_vec();
     assert_eq!(reported(&world, world.now), Some((times[1], kept)));
+    // The console, and a report without the archived records, know only the stored review.
+    let stored = last_review(&account(&world, "AU1")).unwrap().roles.clone();
+    assert_eq!(stored, BTreeSet::from([CLERK.parse().unwrap()]));
+}
+
+#[test]
+fn confirmation_of_a_suspended_account_ends_when_it_is_resumed() {
+    let (mut world, maker, _) = firm();
+    world.suspend(&front(), Some(maker), "AU1");
+    review(&mut world, &["AU1", "AU2"]);
+    let reviewed_at = world.now;
+    world.at(world.now.plus(MINUTE));
+    world.suspend(&front(), Some(maker), "AU2");
+    assert_eq!(confirmed(&world), ["AU1", "AU2"]);
+    for who in ["AU1", "AU2"] {
+        world.apply_change(who, Act::Resume);
+    }
+    assert_eq!(confirmed(&world), ["AU2"]);
+    assert!(is_open(&world.state, &account(&world, "AU1"), world.now));
+    assert_eq!(reported(&world, world.now), None);
+    assert_eq!(reported(&world, reviewed_at).unwrap().0, reviewed_at);
 }
