@@ -198,7 +198,7 @@ suite("the console", MONDAY, ({ visit }) => {
     await tab.shows("#q-error", "twelve digits");
   });
 
-  test("the access report's page lists administrators and unused accounts, and downloads it", async () => {
+  test("the access report's page lists administrators, downloads it, and calls no joiner unused", async () => {
     const { tab } = maker;
     await tab.goto("/dms/audit/access.csv?date=2999-01-01");
     await tab.shows("#date-error", "earlier date");
@@ -208,7 +208,9 @@ suite("the console", MONDAY, ({ visit }) => {
     const [download] = await Promise.all([tab.page.waitForEvent("download"), tab.page.click(button)]);
     assert.ok(readFileSync(await download.path(), "utf8").includes(wong.id));
     await tab.click('form[action="/dms/users"] button');
-    await tab.shows("main table", "C00001U7");
+    // C00001U7 has never logged in, but has only just joined.
+    assert.equal(await tab.page.inputValue('input[name="unused"]'), "90");
+    await tab.shows("main", "Nothing found");
   });
 
   test("a user's login does not open the console", async () => {
