@@ -43,8 +43,8 @@ pub struct LastReview {
 /// The event from which an account's next review counts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReviewMark {
-    /// The account was created or recovered while the policy had an interval, or its confirmation of
-    /// this time has ended.
+    /// The account was created or recovered while the policy had an interval, or it was confirmed as
+    /// suspended at this time, and has been resumed since.
     Joined(UnixMs),
     /// Its access was confirmed.
     Confirmed(LastReview),
