@@ -40,9 +40,11 @@ fn run(flags: Tidemark) -> io::Result<Exit> {
         server::admission::hashing::restrict_huge_pages();
     }
     let is_witness = matches!(&flags.command, Command::Witness(flags) if flags.is_serve());
+    let has_temporary_nodes = matches!(flags.command, Command::Dev(_))
+        || matches!(&flags.command, Command::Drill(flags) if flags.is_restore());
     let _log = logging::init(if is_node || is_witness {
         logging::NODE_FILTER
-    } else if matches!(flags.command, Command::Dev(_)) {
+    } else if has_temporary_nodes {
         logging::DEV_FILTER
     } else {
         logging::DEFAULT_FILTER

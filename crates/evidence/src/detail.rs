@@ -110,7 +110,10 @@ pub fn concerns_session(row: &Row, session: &SessionId) -> bool {
 
 /// Whether a `DrillRecorded` record reports a pass.
 pub(crate) fn is_drill_passed(row: &Row) -> bool {
-    matches!(row.read_facts(), Some(Facts::Drill { passed: true, .. }))
+    matches!(
+        row.read_facts(),
+        Some(Facts::Drill { passed: true, .. } | Facts::RestoreDrill { passed: true, .. })
+    )
 }
 
 /// Whether a `ProtectionDegraded` record is the result of an override of the witness.

@@ -34,6 +34,37 @@ pub struct RunRecord {
     /// The institution's own check at each stage; empty if the drill had none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<RunCheck>,
+    /// The facts of a restore drill.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreRecord>,
+}
+
+/// The part of a run record that only a restore drill has.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreRecord {
+    /// The cluster whose backup the runner looked for.
+    pub cluster: String,
+    /// The backup, once it was decrypted and verified.
+    pub backup: Option<RestoredBackup>,
+    /// The time from the start of the fetch until the canary had logged in.
+    pub login_after_ms: Option<u64>,
+    /// The time up to which signed audit records show every removal, if that is after the backup.
+    pub signed_until: Option<UnixMs>,
+    /// The parts of a real restore that this kind of drill leaves out.
+    pub left_out: Vec<String>,
+}
+
+/// The backup that a restore drill used.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredBackup {
+    /// Its name in the store.
+    pub name: String,
+    /// Its id, as in the audit trail.
+    pub id: String,
+    /// The time of its last log entry.
+    pub at: UnixMs,
+    /// The number of its accounts, including deleted ones and canaries.
+    pub accounts: u64,
 }
 
 /// The point of a drill at which the institution's own check runs.

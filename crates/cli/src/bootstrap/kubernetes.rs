@@ -221,23 +221,29 @@ impl Releases<'_> {
     }
 
     fn add_jobs(&self, site: &str, files: &mut SiteFiles) -> Result<(), Failure> {
-        let mut jobs = String::new();
+        let (mut jobs, mut has_jobs) = (String::new(), false);
         for role in self.scripts {
             let home = match role {
                 ScriptRole::Drill => self.plan.secondary.as_ref().map(CentreName::as_str),
                 // Copies belong as far as possible from the primary, and from the key file.
                 ScriptRole::Backup | ScriptRole::Archive => sites(self.plan).last(),
+                // It reads the key file, so it never runs at the witness's site.
+                ScriptRole::Restore => centres(self.plan).last().map(CentreName::as_str),
                 ScriptRole::Status => None,
             };
             if home == Some(site) {
                 let id = role.id()?;
-                jobs.push_str(&format!("  {id}: {{enabled: true}}\n"));
+                // A restore drill also needs the store and the audit records, which only operators know.
+                if *role != ScriptRole::Restore {
+                    jobs.push_str(&format!("  {id}: {{enabled: true}}\n"));
+                }
+                has_jobs = true;
                 let own = ["pem", "key", "profile.toml"].map(|kind| format!("scripts/{id}.{kind}"));
                 files.add_secret(id.as_str(), own);
                 files.add_file("peer.pem", "ca/peer.pem");
             }
         }
-        if !jobs.is_empty() {
+        if has_jobs {
             let zone = self.plan.calendar.zone.name();
             files.values += &format!("jobs:\n  timeZone: \"{zone}\"\n{jobs}");
         }

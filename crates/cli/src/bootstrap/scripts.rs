@@ -34,6 +34,8 @@ pub(crate) enum ScriptRole {
     Status,
     /// Archives the audit records that are past their retention period.
     Archive,
+    /// Runs restore drills, on a machine that has the key file.
+    Restore,
 }
 
 impl ScriptRole {
@@ -44,6 +46,7 @@ impl ScriptRole {
             Self::Backup => "backup",
             Self::Status => "status",
             Self::Archive => "archive",
+            Self::Restore => "restore",
         });
         id.map_err(|error| Failure::internal(error.to_string()))
     }

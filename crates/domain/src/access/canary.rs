@@ -34,9 +34,11 @@ pub const ACCOUNTS: u8 = 33;
 /// The reserved front end id that owns all canary logins, initiations and tokens.
 pub(crate) static FRONT_END: LazyLock<FrontEndId> = LazyLock::new(FrontEndId::canary);
 
-/// Returns the ids of all canary accounts.
+/// Returns the ids of all canary accounts: the pool, which each drill resets, and one more for
+/// restore drills. A backup must contain that one's credentials, so no other drill resets it.
 pub fn account_ids() -> impl Iterator<Item = AccountId> {
-    (0..ACCOUNTS).map(AccountId::canary)
+    let pool = (0..ACCOUNTS).map(AccountId::canary);
+    pool.chain([AccountId::restore_canary()])
 }
 
 /// The operation that two operators approve to enable canaries.

@@ -134,6 +134,9 @@ pub struct Policy {
     /// Each account's access falls due for a review after this many days.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access_review_days: Option<u32>,
+    /// `tidemark doctor` warns if no restore drill has passed for this long.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_drill_interval_ms: Option<u64>,
     /// The settings for passkeys; `None` if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passkeys: Option<Box<PasskeySettings>>,
@@ -213,6 +216,7 @@ impl Default for Policy {
             password_first_wait_ms: None,
             suspend_unused_days: None,
             access_review_days: None,
+            restore_drill_interval_ms: None,
             passkeys: None,
         }
     }
@@ -247,7 +251,7 @@ impl Policy {
     }
 
     /// Returns each routine control's key, and its value if it is on.
-    fn routine_controls(&self) -> [(&'static str, Option<u64>); 5] {
+    fn routine_controls(&self) -> [(&'static str, Option<u64>); 6] {
         let history = Some(self.password_history).filter(|count| *count > 0);
         [
             (
@@ -261,6 +265,7 @@ impl Policy {
                 self.suspend_unused_days.map(u64::from),
             ),
             ("access_review_days", self.access_review_days.map(u64::from)),
+            ("restore_drill_interval_ms", self.restore_drill_interval_ms),
         ]
     }
 
@@ -398,9 +403,14 @@ impl Policy {
             self.totp_early_ms <= TOTP_EARLY_MS_MAX,
             "totp_early_ms must be at most 30000",
         );
+        let is_interval = |ms: u64| (HOUR_MS..=731 * 24 * HOUR_MS).contains(&ms);
         check(
-            (self.drill_interval_ms).is_none_or(|ms| (HOUR_MS..=731 * 24 * HOUR_MS).contains(&ms)),
+            self.drill_interval_ms.is_none_or(is_interval),
             "drill_interval_ms must be from an hour's to two years' worth",
+        );
+        check(
+            self.restore_drill_interval_ms.is_none_or(is_interval),
+            "restore_drill_interval_ms must be from an hour's to two years' worth",
         );
         check(
             (self.drill_rto_ms).is_none_or(|ms| (1..=24 * HOUR_MS).contains(&ms)),

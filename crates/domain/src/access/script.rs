@@ -2,9 +2,9 @@
 //! a session.
 //!
 //! A grant names the script, a session and the hash of its settings, the operations, a time window
-//! and a number of uses. A standing grant names no session. It allows only switchovers, backups, archives or shadow
-//! drills (in which a branch runs while the primary keeps serving). No grant can cover promotion,
-//! policy, keys, real accounts or approvals.
+//! and a number of uses. A standing grant names no session. It allows only switchovers, backups,
+//! archives, restore drills or shadow drills (in which a branch runs while the primary keeps
+//! serving). No grant can cover promotion, policy, keys, real accounts or approvals.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use crate::apply::descriptor::{
 };
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{V1, V3, V5, V6, V8, needed_if};
+use crate::apply::rules::{Rules, V1, V3, V5, V6, V8, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::factor::Ciphertext;
@@ -38,8 +38,8 @@ use crate::topology::cluster::may_set;
 
 /// Maximum length of a grant's time window: 31 days.
 pub const WINDOW_MS_MAX: u64 = 31 * 24 * 3_600_000;
-/// A grant's time window may last a year if it allows only backups or archives, or only shadow drills in which
-/// only canaries log in.
+/// A grant's time window may last a year if it allows only backups or archives, or only drills in
+/// which nobody but canaries logs in.
 pub const SHADOW_WINDOW_MS_MAX: u64 = 366 * 24 * 3_600_000;
 /// Maximum number of participants in a grant.
 pub const PARTICIPANTS_MAX: usize = 1_000;
@@ -117,6 +117,12 @@ impl Terms {
         self.deeds.contains(&ScriptOperation::Shadow)
     }
 
+    /// Whether the grant allows canaries at any time, and nothing else. A restore drill needs no more.
+    #[must_use]
+    pub fn is_for_restore_drills(&self) -> bool {
+        self.is_standing() && self.deeds.iter().eq([&ScriptOperation::Canary])
+    }
+
     /// Whether the grant allows its session to be opened, with or without the primary.
     #[must_use]
     pub fn opens_sessions(&self) -> bool {
@@ -163,7 +169,7 @@ impl Terms {
         approval::Act::Grant(Box::new(self.clone())).digest()
     }
 
-    fn problems(&self, now: UnixMs) -> Vec<String> {
+    fn problems(&self, rules: Rules, now: UnixMs) -> Vec<String> {
         let mut problems = Vec::new();
         if self.deeds.is_empty() {
             problems.push("a grant names one act or more".to_owned());
@@ -171,9 +177,12 @@ impl Terms {
         if self.from >= self.until || self.until <= now {
             problems.push("the window ends after it begins, and after now".to_owned());
         }
-        let window_ms = match self.is_unlimited() && self.participants.is_empty() {
-            true => SHADOW_WINDOW_MS_MAX,
-            false => WINDOW_MS_MAX,
+        let is_for_job = (self.is_unlimited() && self.participants.is_empty())
+            || (self.is_for_restore_drills() && rules.has_restore_drills());
+        let window_ms = if is_for_job {
+            SHADOW_WINDOW_MS_MAX
+        } else {
+            WINDOW_MS_MAX
         };
         if self.until.since(self.from) > window_ms || self.until.since(now) > window_ms {
             let days = window_ms / (24 * 3_600_000);
@@ -277,14 +286,20 @@ impl Command {
             .plain(),
             Self::Run { .. } => declare("ScriptRun", Kind::ScriptRun, V1, Nothing).plain(),
             // A canary has no access.
-            Self::ResetCanary { mailed, issued, .. } => {
-                declare("ResetCanary", Kind::OtpRevoked, V3, Nothing).encrypted([mailed, issued])
+            Self::ResetCanary {
+                account,
+                mailed,
+                issued,
+            } => {
+                let rules = V3.max(needed_if(*account == AccountId::restore_canary(), V8));
+                declare("ResetCanary", Kind::OtpRevoked, rules, Nothing).encrypted([mailed, issued])
             }
             Self::RecordDrill(result) => {
                 let is_shadow = result.kind == drill::DrillKind::Shadow;
-                let rules = V3
-                    .max(needed_if(is_shadow, V5))
-                    .max(needed_if(result.not_tested.is_some(), V8));
+                let is_new = result.not_tested.is_some()
+                    || result.ended.is_some()
+                    || result.kind == drill::DrillKind::Restore;
+                let rules = V3.max(needed_if(is_shadow, V5)).max(needed_if(is_new, V8));
                 declare("RecordDrill", Kind::DrillRecorded, rules, Nothing).plain()
             }
         }
@@ -358,7 +373,7 @@ fn grant(state: &mut State, context: &Context<'_>, terms: &Terms, reason: &str) 
 
 fn validate_terms(state: &State, context: &Context<'_>, terms: &Terms) -> Result<(), Rejection> {
     let now = context.now;
-    let problems = terms.problems(now);
+    let problems = terms.problems(state.rules(), now);
     if !problems.is_empty() {
         return Err(Rejection::BadValues(problems));
     }

@@ -55,6 +55,14 @@ impl<'a> ScriptLimit<'a> {
         granted.any(|operation| operations.contains(operation))
     }
 
+    /// Whether some grant is for restore drills.
+    #[must_use]
+    pub fn runs_restore_drills(&self) -> bool {
+        self.grants
+            .iter()
+            .any(|terms| terms.is_for_restore_drills())
+    }
+
     /// Returns the period that the script's evidence of a session may cover, or `None` if no grant
     /// is for that session.
     #[must_use]

@@ -261,6 +261,7 @@ const POLICY: &[Field<Policy>] = &[
     field!(V8, Some, password_first_wait_ms),
     field!(V8, Some, suspend_unused_days),
     field!(V8, Some, access_review_days),
+    field!(V8, Some, restore_drill_interval_ms),
 ];
 
 const APPLICATION: &[Field<Settings>] = &[

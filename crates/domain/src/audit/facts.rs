@@ -146,6 +146,13 @@ pub enum Facts {
         /// Whether it passed.
         passed: bool,
     },
+    /// A restore drill's result was recorded.
+    RestoreDrill {
+        /// When the drill ended. The record is later if the cluster was down then.
+        ended: UnixMs,
+        /// Whether it passed.
+        passed: bool,
+    },
     /// A switchover began.
     SwitchoverStart {
         /// The centre that is to become the primary.
@@ -343,6 +350,7 @@ impl Facts {
             | Self::Repeats { .. }
             | Self::DroppedRecords { .. }
             | Self::Drill { .. }
+            | Self::RestoreDrill { .. }
             | Self::SwitchoverStart { .. }
             | Self::NodeChange(_)
             | Self::WitnessOverride {}

@@ -3,6 +3,7 @@
 mod access;
 pub mod checks;
 pub mod repeats;
+pub mod restore;
 pub mod statement;
 
 use std::collections::BTreeMap;
@@ -42,15 +43,18 @@ pub enum DrillKind {
     FailoverAndReturn,
     /// A shadow drill: a branch runs at the secondary while the primary goes on serving.
     Shadow,
+    /// A restore of the newest backup into a temporary cluster.
+    Restore,
 }
 
 impl DrillKind {
     /// Every kind.
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 5] = [
         Self::Planned,
         Self::PrimaryOff,
         Self::FailoverAndReturn,
         Self::Shadow,
+        Self::Restore,
     ];
 
     /// The stable name in flags, reports and the API.
@@ -61,6 +65,7 @@ impl DrillKind {
             Self::PrimaryOff => "primary-off",
             Self::FailoverAndReturn => "failover-and-return",
             Self::Shadow => "shadow",
+            Self::Restore => "restore",
         }
     }
 
@@ -77,7 +82,7 @@ impl DrillKind {
 pub struct DrillResult {
     /// The scenario that was rehearsed.
     pub kind: DrillKind,
-    /// The drill's session. A `FailoverAndReturn` drill needs none.
+    /// The drill's session. A `FailoverAndReturn` drill needs none, and a `Restore` has none.
     pub session: Option<SessionId>,
     /// Whether every check of the drill passed and every target was met.
     pub passed: bool,
@@ -89,6 +94,10 @@ pub struct DrillResult {
     /// needs rules version 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_tested: Option<bool>,
+    /// When a restore drill ended, by its runner's word. The cluster has no other record of it. It
+    /// needs rules version 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<UnixMs>,
 }
 
 impl DrillResult {
@@ -106,7 +115,7 @@ impl DrillResult {
     #[must_use]
     pub fn is_refusal(&self) -> bool {
         let is_unscheduled = match self.kind {
-            DrillKind::Planned | DrillKind::PrimaryOff => false,
+            DrillKind::Planned | DrillKind::PrimaryOff | DrillKind::Restore => false,
             DrillKind::FailoverAndReturn => self.session.is_none(),
             DrillKind::Shadow => true,
         };
@@ -147,6 +156,24 @@ pub fn records(state: &State) -> impl Iterator<Item = &DrillRecord> {
     state.drills.iter()
 }
 
+/// When the latest drill that passed at the secondary ended. A restore drill does not show that the
+/// secondary can serve.
+#[must_use]
+pub fn last_failover_pass(state: &State) -> Option<UnixMs> {
+    last_pass(state, |kind| kind != DrillKind::Restore)
+}
+
+/// When the latest restore drill that passed ended.
+#[must_use]
+pub fn last_restore_pass(state: &State) -> Option<UnixMs> {
+    last_pass(state, |kind| kind == DrillKind::Restore)
+}
+
+fn last_pass(state: &State, counts: fn(DrillKind) -> bool) -> Option<UnixMs> {
+    let passed = records(state).filter(|one| one.result.passed && counts(one.result.kind));
+    passed.map(|one| one.at).max()
+}
+
 /// Returns the scheduled drills that the main line never opened. Each comes with the time at which
 /// it was missed or abandoned, or else its closing time. Sessions are left out if they predate the
 /// cluster, or are so old that their records may have been evicted.
@@ -173,9 +200,13 @@ pub fn never_opened(state: &State, now: UnixMs) -> impl Iterator<Item = (&Sessio
 
 /// Applies [`script::Command::RecordDrill`].
 pub(crate) fn record(state: &mut State, context: &Context<'_>, result: &DrillResult) -> Effect {
-    let facts = Facts::Drill {
-        session: result.session.clone(),
-        passed: result.passed,
+    let (validated, passed) = (validate(state, context, result), result.passed);
+    let facts = if result.kind == DrillKind::Restore {
+        let ended = validated.as_ref().map_or(context.now, |at| *at);
+        Facts::RestoreDrill { ended, passed }
+    } else {
+        let session = result.session.clone();
+        Facts::Drill { session, passed }
     };
     let event = Event::new(Kind::DrillRecorded).facts(facts).detail(format!(
         "{} {}: {}, bundle {}",
@@ -184,7 +215,7 @@ pub(crate) fn record(state: &mut State, context: &Context<'_>, result: &DrillRes
         if result.passed { "PASS" } else { "FAIL" },
         result.bundle,
     ));
-    let at = match validate(state, context, result) {
+    let at = match validated {
         Ok(at) => at,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
@@ -206,6 +237,7 @@ pub(crate) fn record_missed(
         bundle: Digest::ZERO,
         detail: why.to_owned(),
         not_tested: None,
+        ended: None,
     };
     append(state, context, at, result, Some(session.opens));
 }
@@ -286,6 +318,12 @@ fn validate(
         let problem = format!("the detail has at most {REASON_BYTES_MAX} bytes");
         return Err(Rejection::BadValues(vec![problem]));
     }
+    let is_restore = result.kind == DrillKind::Restore;
+    // With a session, a restore drill could stand in for a scheduled drill that was missed.
+    if is_restore != result.ended.is_some() || (is_restore && result.session.is_some()) {
+        let problem = "a restore drill has an end time and no session; no other has an end time";
+        return Err(Rejection::BadValues(vec![problem.to_owned()]));
+    }
     if result.is_refusal() && state.rules().records_refused_drills() {
         let refusals = records(state).filter(|one| one.result.is_refusal()).count();
         return match authorised_until(state, context, result) {
@@ -297,6 +335,9 @@ fn validate(
     let latest = authorised_until(state, context, result)?;
     if records(state).any(|known| known.result.bundle == result.bundle) {
         return Err(Rejection::AlreadySo);
+    }
+    if let Some(ended) = result.ended {
+        return Ok(ended.min(latest));
     }
     if result.kind == DrillKind::FailoverAndReturn {
         return Ok(latest);
@@ -333,6 +374,7 @@ fn authorised_until(
             result.session.as_ref() == Some(&grant.terms.session)
         }
         DrillKind::Shadow => grant.terms.is_shadow(),
+        DrillKind::Restore => grant.terms.is_for_restore_drills(),
         DrillKind::FailoverAndReturn => {
             grant.terms.deeds.contains(&ScriptOperation::SwitchOver) && grant.used > 0
         }

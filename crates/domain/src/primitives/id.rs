@@ -244,6 +244,12 @@ impl AccountId {
         Self(EcoString::from(format!("{CANARY}-{number:02}")))
     }
 
+    /// The canary account that is reserved for restore drills.
+    #[must_use]
+    pub fn restore_canary() -> Self {
+        Self(EcoString::from(format!("{CANARY}-RESTORE")))
+    }
+
     /// Returns a value that sorts before every user id, for range queries.
     #[must_use]
     pub fn first() -> Self {

@@ -131,6 +131,7 @@ impl PolicyRule {
             support_contact: _,
             support_contact_zh_hant: _,
             drill_interval_ms: _,
+            restore_drill_interval_ms: _,
             drill_rto_ms: _,
             drill_rpo_ms: _,
         } = after;

@@ -6,6 +6,7 @@
 
 mod browser;
 pub(super) mod calls;
+mod reserved;
 pub(super) mod secrets;
 mod shadow;
 
@@ -25,6 +26,7 @@ use tokio::time::{Instant, sleep};
 
 pub(crate) use self::browser::DrillPortal;
 use self::calls::{CanaryClient, account_in, is_main};
+pub(crate) use self::reserved::ReservedCanary;
 use self::secrets::{Credentials, HeldToken, Secrets, SecretsFile};
 use evidence::Proof;
 use toolkit::args::Connection;
@@ -318,13 +320,14 @@ impl Canary {
     }
 
     async fn initiate(&self, number: u8) -> Result<Credentials, Failure> {
-        self.retry(|| self.try_initiate(number)).await
+        let id = AccountId::canary(number);
+        self.retry(|| self.try_initiate(&id)).await
     }
 
-    async fn try_initiate(&self, number: u8) -> Result<Credentials, StepError> {
+    async fn try_initiate(&self, id: &AccountId) -> Result<Credentials, StepError> {
         let floor = self.main_line_status().await?.totp_floor;
         self.step_above(floor)?;
-        let user_id = AccountId::canary(number).to_string();
+        let user_id = id.to_string();
         let begun = self.client.begin_initiation(&user_id).await?;
         let account = Credentials {
             user_id,

@@ -7,6 +7,7 @@ use std::{fmt, fs};
 
 use domain::UnixMs;
 use proto::operator::v1::LogInCanaryResponse;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::CanaryCheck;
@@ -84,7 +85,7 @@ pub(super) struct Secrets {
     pub(super) after_rollover: Option<Vec<CanaryCheck>>,
 }
 
-/// The file that holds the [`Secrets`].
+/// The file that holds the [`Secrets`], or the credentials of a restore drill's canary.
 #[derive(Debug, Clone)]
 pub(super) struct SecretsFile {
     dir: PathBuf,
@@ -106,6 +107,10 @@ impl SecretsFile {
     }
 
     pub(super) fn load(&self) -> Result<Option<Secrets>, Failure> {
+        self.load_as()
+    }
+
+    pub(super) fn load_as<T: DeserializeOwned>(&self) -> Result<Option<T>, Failure> {
         let path = self.path();
         let mut bytes = zeroize::Zeroizing::new(Vec::new());
         let read = fs::File::open(&path);
@@ -132,7 +137,7 @@ impl SecretsFile {
     }
 
     /// Replaces the file atomically.
-    pub(super) fn save(&self, secrets: &Secrets) -> Result<(), Failure> {
+    pub(super) fn save(&self, secrets: &impl Serialize) -> Result<(), Failure> {
         let path = self.path();
         let write = || -> io::Result<()> {
             let bytes = zeroize::Zeroizing::new(serde_json::to_vec(secrets)?);

@@ -83,7 +83,10 @@ impl Canary {
     /// Each account's latest TOTP step on this line.
     pub(crate) async fn used_steps(&self) -> Result<BTreeMap<String, u64>, Failure> {
         let accounts = self.status(None).await?.accounts.into_iter();
-        Ok(accounts.map(|it| (it.user_id, it.last_totp_step)).collect())
+        // A restore drill may set its canary up at any time.
+        let reserved = domain::AccountId::restore_canary();
+        let pool = accounts.filter(|it| it.user_id != reserved.as_str());
+        Ok(pool.map(|it| (it.user_id, it.last_totp_step)).collect())
     }
 
     /// Logs in through the portal's pages, and confirms that this line served the login.

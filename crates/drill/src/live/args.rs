@@ -27,6 +27,7 @@ pub struct Start {
     #[arg(long, default_value = "planned", value_parser = kinds())]
     pub kind: DrillKind,
     /// The work folder, for progress and evidence. Use a new one for each drill. Default: ./SESSION.
+    /// Restore drills all use the same one, by default ./restore-drills.
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
     /// Also write the result to this file, as JUnit XML.
@@ -45,10 +46,12 @@ pub struct Start {
     /// Fail instead of running without a canary and a prober.
     #[arg(long)]
     pub require_canary: bool,
-    /// The longest acceptable outage, if stricter than the policy's `drill_rto_ms`.
+    /// The longest acceptable outage, if stricter than the policy's `drill_rto_ms`. For a restore:
+    /// the longest time until the login, by default 2h.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub rto: Option<Duration>,
-    /// The longest acceptable span of lost writes, if stricter than the policy's `drill_rpo_ms`.
+    /// The longest acceptable span of lost writes, if stricter than the policy's `drill_rpo_ms`. For
+    /// a restore: the greatest age of the backup, by default 25h.
     #[arg(long, value_name = "TIME", value_parser = duration_or_zero)]
     pub rpo: Option<Duration>,
     /// Close the session once it has served this long and the canary is done. Needs a grant for
@@ -82,6 +85,8 @@ pub struct Start {
     /// failover-and-return: how long that centre stays the primary.
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = duration_or_zero)]
     pub stay: Duration,
+    #[command(flatten)]
+    pub restore: RestoreSources,
     /// How long each step may take.
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = duration_or_zero)]
     pub settle: Duration,
@@ -96,6 +101,31 @@ pub struct Start {
     pub already_if_done: bool,
     #[command(flatten)]
     pub connection: Connection,
+}
+
+// A key source is parsed later, because clap would quote an invalid one, and it may hold a PIN.
+#[derive(Debug, Clone, Args)]
+pub struct RestoreSources {
+    /// restore: the backup job's folder or remote, or one backup file.
+    #[arg(long, value_name = "PLACE", env = "TIDEMARK_BACKUP_TO")]
+    pub store: Option<PathBuf>,
+    /// restore: the backup job's store program, if the store is not a folder.
+    #[arg(long, value_name = "PROGRAM", env = "TIDEMARK_BACKUP_STORE")]
+    pub store_program: Option<PathBuf>,
+    /// restore: the cluster's key file.
+    #[arg(long, value_name = "FILE", required_if_eq("kind", "restore"))]
+    pub keys: Option<PathBuf>,
+    /// restore: this centre's key source for a wrapped key file, a `pkcs11:` URI or `hook:PROGRAM`.
+    #[arg(
+        long,
+        value_name = "SOURCE",
+        env = "TIDEMARK_UNWRAP_WITH",
+        hide_env_values = true
+    )]
+    pub unwrap_with: Option<String>,
+    /// restore: the feed's file or folder, or an audit export, as for `backup restore`. Repeatable.
+    #[arg(long, value_name = "PATH")]
+    pub audit: Vec<PathBuf>,
 }
 
 fn kinds() -> impl clap::builder::TypedValueParser<Value = DrillKind> {

@@ -17,8 +17,9 @@ use super::proofs::boundary_failed;
 use super::runner::Runner;
 use super::session::window;
 use crate::report::{CLAIM_FAILED, Subject, publish};
-use evidence::run::RunCheck;
+use evidence::run::{RunCheck, RunRecord};
 use evidence::{Assessment, Verdict};
+use toolkit::args::Connection;
 use toolkit::exit::{Exit, Failure, file_failure};
 use toolkit::operator::queries::{entries, fetch_evidence};
 use toolkit::operator::{Operator, write_response};
@@ -56,13 +57,14 @@ pub(super) async fn write(
             Subject::Session(runner.session.clone())
         }
         DrillKind::FailoverAndReturn => Subject::Period,
+        DrillKind::Restore => Subject::RestoreDrill,
     };
     let (path, mut poller) = (folder(runner), runner.poller(runner.flags.settle));
     let mut last = None;
     while poller.tick().await {
         match Box::pin(publish(&runner.flags.connection, &subject, &record, &path)).await {
             Ok(assessment) => {
-                runner.journal.outcome = Some(outcome(runner, &assessment));
+                runner.journal.outcome = Some(outcome(&runner.journal.record, &assessment));
                 runner.save()?;
                 runner.report(&format!(
                     "evidence written and verified: {}",
@@ -112,12 +114,12 @@ fn idle_until(sessions: &[Session], closes: UnixMs, rolled_over: UnixMs) -> Opti
     }
 }
 
-fn outcome(runner: &Runner<'_>, assessment: &Assessment) -> Outcome {
+pub(super) fn outcome(record: &RunRecord, assessment: &Assessment) -> Outcome {
     let exit = assessment.severity().map_or(Exit::Done, Exit::from);
-    let mut steps = runner.journal.record.steps.iter();
+    let mut steps = record.steps.iter();
     let failed = steps.find(|step| step.result == Verdict::Fail);
     let is_untested = assessment.result == Verdict::NotTested;
-    let mut checks = runner.journal.record.checks.iter();
+    let mut checks = record.checks.iter();
     let lacks_check = checks.any(|check| check.result == Verdict::NotTested);
     let detail = match (failed, assessment.failed().next()) {
         // Nodes and CLIs before release 0.6.0 recognise this start.
@@ -163,7 +165,8 @@ pub(super) async fn record_refusal(runner: &Runner<'_>, failure: &Failure) {
         detail: storable(&format!("refused: {}", failure.what)),
         not_tested: Some(false),
     };
-    match tokio::time::timeout(REFUSAL_LIMIT, Box::pin(send(runner, result))).await {
+    let sent = Box::pin(send(&runner.flags.connection, result, None));
+    match tokio::time::timeout(REFUSAL_LIMIT, sent).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => runner.report(&format!("the refusal is not recorded: {}", error.what)),
         Err(_elapsed) => runner.report("the cluster did not confirm the record of the refusal"),
@@ -173,14 +176,7 @@ pub(super) async fn record_refusal(runner: &Runner<'_>, failure: &Failure) {
 /// Records the outcome for `drill list`, and deletes the canary's credentials.
 pub(super) async fn record(runner: &mut Runner<'_>, outcome: &Outcome) -> Result<(), Failure> {
     probing::clean_up(runner)?;
-    let result = DrillResult {
-        kind: runner.kind().name().to_owned(),
-        session: runner.session.clone(),
-        passed: outcome.passed && !outcome.is_untested,
-        bundle_digest: outcome.bundle_digest.clone(),
-        detail: outcome.detail.clone(),
-        not_tested: Some(outcome.is_untested),
-    };
+    let result = outcome.to_result(runner.kind(), &runner.session);
     // After a failed proof with the primary off, there is no main line to wait for.
     let limit = match outcome.passed {
         true => runner.flags.settle,
@@ -188,7 +184,7 @@ pub(super) async fn record(runner: &mut Runner<'_>, outcome: &Outcome) -> Result
     };
     let (mut poller, mut last) = (runner.poller(limit), None);
     while poller.tick().await {
-        match send(runner, result.clone()).await {
+        match send(&runner.flags.connection, result.clone(), None).await {
             Ok(()) => {}
             Err(failure) if failure.exit == Exit::Already => {}
             // The evidence is valid without the record, so this does not change the exit code.
@@ -210,12 +206,17 @@ pub(super) async fn record(runner: &mut Runner<'_>, outcome: &Outcome) -> Result
 }
 
 /// Sends the result. With a bundle, a retry is safe: the cluster records each bundle once.
-async fn send(runner: &Runner<'_>, result: DrillResult) -> Result<(), Failure> {
-    let node = Operator::connect(&runner.flags.connection).await?;
+pub(super) async fn send(
+    connection: &Connection,
+    result: DrillResult,
+    ended: Option<UnixMs>,
+) -> Result<(), Failure> {
+    let node = Operator::connect(connection).await?;
     let message = RecordDrillRequest {
         request_id: node.request_id(&change(false, None)).to_string(),
         result: Some(result),
         validate_only: false,
+        end_time: ended.map(wire::timestamp),
     };
     let request = node.request(message, None);
     write_response(node.session().record_drill(request).await).map(drop)

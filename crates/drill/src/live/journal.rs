@@ -9,6 +9,8 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use domain::UnixMs;
+use domain::drill::DrillKind;
+use proto::operator::v1::DrillResult;
 use serde::{Deserialize, Serialize};
 
 use evidence::run::RunRecord;
@@ -61,6 +63,20 @@ pub(super) struct Outcome {
     pub(super) detail: String,
     /// Whether the run got as far as recording the result in the cluster.
     pub(super) finished: bool,
+}
+
+impl Outcome {
+    /// The result as the cluster records it.
+    pub(super) fn to_result(&self, kind: DrillKind, session: &str) -> DrillResult {
+        DrillResult {
+            kind: kind.name().to_owned(),
+            session: session.to_owned(),
+            passed: self.passed && !self.is_untested,
+            bundle_digest: self.bundle_digest.clone(),
+            detail: self.detail.clone(),
+            not_tested: Some(self.is_untested),
+        }
+    }
 }
 
 /// A work folder that this process has locked.

@@ -15,6 +15,7 @@ mod opening;
 mod operation;
 mod probing;
 mod proofs;
+pub mod restore;
 mod runner;
 mod session;
 mod shadow;
@@ -34,7 +35,7 @@ use toolkit::operator::Operator;
 use toolkit::operator::queries::{entry, fetch_evidence};
 use toolkit::render::{Output, session_report};
 
-/// Runs a drill, or resumes it.
+/// Runs a drill, or resumes it. A restore drill starts at [`restore::RestoreRun`] instead.
 ///
 /// # Errors
 /// If the drill cannot go on, or a claim of its evidence fails.
@@ -60,6 +61,9 @@ async fn prepare(flags: &Start, output: Output) -> Result<Runner<'_>, Failure> {
     let is_failover = flags.kind == DrillKind::FailoverAndReturn;
     if flags.to.is_some() && !is_failover {
         return Err(Failure::usage("--to needs --kind failover-and-return"));
+    }
+    if flags.restore.keys.is_some() || !flags.restore.audit.is_empty() {
+        return Err(Failure::usage("--keys and --audit need --kind restore"));
     }
     if flags.kind == DrillKind::Shadow {
         let (folder, session) = shadow::folder_and_id(flags).await?;

@@ -49,7 +49,10 @@ pub(super) async fn folder_and_id(flags: &Start) -> Result<(Folder, String), Fai
         return Err(Failure::usage(what).next("leave out SESSION, and it makes one"));
     }
     let now = Operator::connect(&flags.connection).await?.now();
-    let id = flags.session.clone().unwrap_or_else(|| new_id(now));
+    let id = flags
+        .session
+        .clone()
+        .unwrap_or_else(|| new_id(ID_PREFIX, now));
     let folder = Folder::lock(flags.dir.as_deref().unwrap_or(Path::new(&id)))?;
     let earlier = folder.load()?.and_then(|journal| journal.shadow_session);
     let earlier = earlier.filter(|_| flags.session.is_none());
@@ -57,10 +60,10 @@ pub(super) async fn folder_and_id(flags: &Start) -> Result<(Folder, String), Fai
 }
 
 /// An id with the cluster's local time, such as `shadow-2030-06-08-031500`.
-fn new_id(now: UnixMs) -> String {
+pub(super) fn new_id(prefix: &str, now: UnixMs) -> String {
     let time = local_time::format(now).replace(':', "").replace(' ', "-");
     let time: String = time.chars().take("2030-06-08-031500".len()).collect();
-    format!("{ID_PREFIX}{time}")
+    format!("{prefix}{time}")
 }
 
 /// Runs the phases that are left.

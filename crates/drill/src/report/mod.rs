@@ -6,6 +6,7 @@ mod verify;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use evidence::restore::RestoreReport;
 use evidence::summary::{Report, SCHEMA};
 use evidence::{Assessment, TimestampStatus, Verdict};
 use input::file::InputFile;
@@ -89,7 +90,8 @@ fn text(assessment: &Assessment) -> String {
     let effects: String = witness.chain(effects).map(line).collect();
     let provenance: String = assessment.provenance().into_iter().map(line).collect();
     let summary = assessment.summary.join("\n");
-    let logouts = logouts_text(&assessment.contents.logouts);
+    let mut details = logouts_text(&assessment.contents.logouts);
+    details.extend(assessment.restore.as_ref().map(restore_text));
     let owner = match assessment.institution.as_str() {
         "" => String::new(),
         name => format!(" of {name}"),
@@ -99,7 +101,7 @@ fn text(assessment: &Assessment) -> String {
         assessment.cluster, assessment.cluster_title
     );
     format!(
-        "{}\ncluster: {cluster}\n\n{summary}\n{failures}\n{}{logouts}\n\n\
+        "{}\ncluster: {cluster}\n\n{summary}\n{failures}\n{}{details}\n\n\
          RTO: {rto}\nRPO: {rpo}\n{effects}\
          signature: valid, key {}\n{provenance}submitted by {}, signed {}",
         headline(assessment),
@@ -108,6 +110,19 @@ fn text(assessment: &Assessment) -> String {
         assessment.submitted_by,
         assessment.signed_at,
     )
+}
+
+/// A restore drill's stages, its backup, and whatever it did not test.
+fn restore_text(report: &RestoreReport) -> String {
+    let mut stages = Table::new(&["RESULT", "TIME", "STAGE"]);
+    for row in report.stage_rows() {
+        stages.row(row);
+    }
+    let mut text = format!("\n\n{}\n", stages.text());
+    for (label, value) in &report.inputs {
+        text.push_str(&format!("\n{}: {value}", label.to_lowercase()));
+    }
+    text + "\nnot tested:\n  " + &report.not_tested.join("\n  ")
 }
 
 /// Writes a drill file's `report.json` and `report.md` into a folder, creating it if necessary.

@@ -35,6 +35,8 @@ pub enum Subject {
     Period,
     /// A promotion or switchover, after skipping this many later ones.
     RoleChange(u32),
+    /// A restore drill, of which the cluster has only the runner's record.
+    RestoreDrill,
 }
 
 /// Writes the bundle and its reports into a folder. Each file is replaced atomically.
@@ -55,6 +57,7 @@ pub async fn publish(
             Subject::Session(session) => Some(request::Subject::Session(session.clone())),
             Subject::Period => None,
             Subject::RoleChange(skip) => Some(request::Subject::RoleChange(*skip)),
+            Subject::RestoreDrill => Some(request::Subject::RestoreDrill(true)),
         },
         since_time: time(run.started),
         until_time: time(run.finished),

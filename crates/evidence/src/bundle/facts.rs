@@ -56,7 +56,7 @@ pub struct ClusterFacts {
     /// The front ends that are registered for drills, as audit records name them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub drill_callers: BTreeSet<String>,
-    /// Absent in bundles of release 0.2.0, which keep the results that they had.
+    /// Absent for a restore drill, and in bundles of release 0.2.0, which keep the results that they had.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceFacts>,
     /// The back-channel logouts of the branch's logins at the time of signing, by client.
@@ -76,7 +76,9 @@ impl ClusterFacts {
     pub(crate) fn plan(&self) -> Option<&Plan> {
         match &self.subject {
             BundleSubject::Session(plan) => Some(plan),
-            BundleSubject::Period | BundleSubject::RoleChange { .. } => None,
+            BundleSubject::Period
+            | BundleSubject::RoleChange { .. }
+            | BundleSubject::RestoreDrill => None,
         }
     }
 }
@@ -115,4 +117,6 @@ pub enum BundleSubject {
         /// Whether the old primary's last records have been read.
         loss_listed: bool,
     },
+    /// A restore drill. The cluster took no part in it, and only signs the runner's record.
+    RestoreDrill,
 }

@@ -135,6 +135,8 @@ fn listed<T: std::borrow::Borrow<str>>(names: &[T]) -> String {
 pub(crate) fn from_cluster(facts: &ClusterFacts, audit: &AuditSummary) -> Vec<Claim> {
     let mut claims = vec![chains(facts, audit)];
     match &facts.subject {
+        // It has no audit extracts.
+        BundleSubject::RestoreDrill => claims.clear(),
         BundleSubject::Session(plan) => session(facts, plan, audit, &mut claims),
         BundleSubject::Period => {
             if !facts.grants.is_empty() {

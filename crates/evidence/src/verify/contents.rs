@@ -169,7 +169,7 @@ impl Contents {
                 contents.mark_failed_repeats(facts);
                 contents.add_approvals(facts, plan.approved_by.values());
             }
-            BundleSubject::Period => {
+            BundleSubject::Period | BundleSubject::RestoreDrill => {
                 let approvals = facts
                     .grants
                     .iter()

@@ -209,7 +209,7 @@ impl AuditSummary {
                 let evidence = final_record.and_then(|record| record.evidence.as_ref());
                 evidence.map(|evidence| evidence.audit_from)
             }
-            BundleSubject::Period => None,
+            BundleSubject::Period | BundleSubject::RestoreDrill => None,
             BundleSubject::RoleChange { sequence, .. } => Some(*sequence),
         };
         Self {

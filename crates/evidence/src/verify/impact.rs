@@ -228,6 +228,7 @@ impl<'a> Event<'a> {
             BundleSubject::Session(plan) => {
                 (None, plan.final_record.as_ref().map(|record| record.at))
             }
+            BundleSubject::RestoreDrill => (None, None),
             BundleSubject::Period => {
                 let first = audit.on_main(Kind::SwitchStarted).next();
                 (first.map(|row| row.at), None)

@@ -12,6 +12,7 @@ mod overview;
 pub(crate) mod protection;
 pub(crate) mod recovery;
 mod repeats;
+pub mod restore;
 pub(crate) mod signers;
 pub(crate) mod timeline;
 pub(crate) mod timestamp;
@@ -35,6 +36,7 @@ use self::extracts::AuditSummary;
 use self::impact::Impact;
 use self::protection::RestoredProtection;
 use self::recovery::Objective;
+use self::restore::RestoreReport;
 use self::signers::{Signed, Signers};
 use self::timeline::Timeline;
 use self::timestamp::Timestamp;
@@ -115,6 +117,9 @@ pub struct Assessment {
     /// For a promotion: the return of the second centre, if the bundle shows it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub protection: Option<RestoredProtection>,
+    /// For a restore drill: the backup, the stages and whatever was not tested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreReport>,
     /// The institution's own checks, as the runner reports them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<RunCheck>,
@@ -185,7 +190,7 @@ impl Assessment {
                 rto = Objective::recorded_outage(row, &audit, impact.as_ref());
                 rpo = Objective::recorded_loss(loss_list, &audit);
             }
-            (BundleSubject::RoleChange { .. }, None) => {}
+            (BundleSubject::RoleChange { .. }, None) | (BundleSubject::RestoreDrill, _) => {}
             (BundleSubject::Session(plan), _) => {
                 let rollover = plan
                     .final_record
@@ -213,8 +218,8 @@ impl Assessment {
             policy.filter(|_| is_drill).into_iter().chain(own).min()
         };
         let rto = rto.against(target(facts.drill_rto_ms, run.targets.rto_ms));
-        let rto = rto.allowing_for(impact.as_ref().map_or(0, |impact| impact.unmeasured_ms));
-        let rpo = rpo.against(target(facts.drill_rpo_ms, run.targets.rpo_ms));
+        let mut rto = rto.allowing_for(impact.as_ref().map_or(0, |impact| impact.unmeasured_ms));
+        let mut rpo = rpo.against(target(facts.drill_rpo_ms, run.targets.rpo_ms));
         claims.extend(rto.claim("rto", "The outage was within its target (RTO)"));
         claims.extend(rpo.claim("rpo", "The data loss was within its target (RPO)"));
         // A bundle of release 0.2.0 keeps its results. That release had no "not tested".
@@ -225,6 +230,13 @@ impl Assessment {
         }
         claims.extend(repeats::effect(&facts));
         claims.extend(run.checks.iter().map(checks::claim));
+        let is_restore = facts.subject == BundleSubject::RestoreDrill;
+        if is_restore {
+            // The policy's targets are those of a failover, and nothing here is the cluster's word.
+            (rto, rpo) = restore::objectives(&run);
+            claims = restore::signed_claims(&facts, &run);
+        }
+        let restore = is_restore.then(|| RestoreReport::new(&run, &claims, &time));
 
         // The runner's start time alone could be backdated, to excuse missing signatures.
         let began = run.started.max(began.unwrap_or_default());
@@ -267,13 +279,18 @@ impl Assessment {
             loss_list,
             witness,
             protection,
+            restore,
             checks: run.checks.clone(),
             contents,
             timeline: Timeline::new(&facts, &audit, &run),
             facts,
             run,
         };
-        assessment.summary = overview::sentences(&assessment, &audit.discarded);
+        assessment.summary = if is_restore {
+            restore::sentences(&assessment)
+        } else {
+            overview::sentences(&assessment, &audit.discarded)
+        };
         Ok(assessment)
     }
 
@@ -395,6 +412,10 @@ fn title(facts: &ClusterFacts, run: &RunRecord, change: Option<&Row>) -> String 
         BundleSubject::Period => {
             let day = LocalTime::new(&facts.zone).format(run.started, "%Y-%m-%d");
             format!("Failover-and-return drill, {day}")
+        }
+        BundleSubject::RestoreDrill => {
+            let day = LocalTime::new(&facts.zone).format(run.started, "%Y-%m-%d");
+            format!("Restore drill, {day}")
         }
         BundleSubject::RoleChange { .. } if is_automatic => {
             "Failover by automatic promotion".to_owned()

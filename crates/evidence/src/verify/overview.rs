@@ -70,7 +70,7 @@ fn event(a: &Assessment) -> String {
         .map_or(a.timeline.start, |one| one.at);
     let at = match a.facts.subject {
         BundleSubject::Session(ref plan) => plan.session.opens,
-        BundleSubject::Period => first,
+        BundleSubject::Period | BundleSubject::RestoreDrill => first,
         BundleSubject::RoleChange { .. } => a.changed_at.unwrap_or(first),
     };
     let day = LocalTime::new(&a.facts.zone).format(at, "%-d %B %Y");
@@ -82,6 +82,7 @@ fn event(a: &Assessment) -> String {
             };
             return format!("On {day}, one data centre took over the login service in {how}.");
         }
+        BundleSubject::RestoreDrill => "restoring a backup".to_owned(),
         BundleSubject::Period => {
             "moving the login service to the secondary data centre and back".to_owned()
         }
@@ -126,7 +127,9 @@ fn logins(a: &Assessment) -> String {
         .count();
     let when = match a.facts.subject {
         BundleSubject::RoleChange { .. } => "in the recorded time afterwards (at most a minute)",
-        BundleSubject::Session(_) | BundleSubject::Period => "during the drill",
+        BundleSubject::Session(_) | BundleSubject::Period | BundleSubject::RestoreDrill => {
+            "during the drill"
+        }
     };
     let is_probed = a
         .claims

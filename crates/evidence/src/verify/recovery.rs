@@ -33,7 +33,7 @@ pub struct Objective {
 }
 
 impl Objective {
-    fn new(measured_ms: Option<u64>, basis: Basis, method: impl Into<String>) -> Self {
+    pub(super) fn new(measured_ms: Option<u64>, basis: Basis, method: impl Into<String>) -> Self {
         Self {
             measured_ms,
             target_ms: None,
@@ -45,7 +45,7 @@ impl Objective {
         }
     }
 
-    fn not_tested(self) -> Self {
+    pub(super) fn not_tested(self) -> Self {
         Self {
             is_tested: false,
             ..self
@@ -312,7 +312,8 @@ pub(crate) fn at_most(ms: u64) -> String {
 }
 
 /// Formats a duration for people.
-pub(crate) fn duration(ms: u64) -> String {
+#[must_use]
+pub fn duration(ms: u64) -> String {
     match ms {
         0 => "0 s".to_owned(),
         1..1_000 => format!("{ms} ms"),

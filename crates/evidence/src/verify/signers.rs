@@ -96,8 +96,13 @@ impl Signers {
                 }
             }
         }
-        let is_drill = !matches!(facts.subject, BundleSubject::RoleChange { .. });
-        let gap = if !is_drill {
+        let is_drill = matches!(
+            facts.subject,
+            BundleSubject::Session(_) | BundleSubject::Period
+        );
+        let gap = if facts.subject == BundleSubject::RestoreDrill {
+            Some("only the cluster key signs a restore drill; omit --node-ca".to_owned())
+        } else if !is_drill {
             let why = "only the cluster key signs a promotion or a switchover; omit --node-ca";
             Some(why.to_owned())
         } else if keys.is_empty() {

@@ -189,7 +189,10 @@ fn lanes(facts: &ClusterFacts, rows: &[&(Extract, Row)]) -> [Lane; 2] {
     let standby = match (first_move, &facts.subject) {
         (Some(row), _) => new_primary(row),
         (None, BundleSubject::Session(plan)) => plan.session.centre.to_string(),
-        (None, BundleSubject::Period | BundleSubject::RoleChange { .. }) => String::new(),
+        (
+            None,
+            BundleSubject::Period | BundleSubject::RoleChange { .. } | BundleSubject::RestoreDrill,
+        ) => String::new(),
     };
     if standby == facts.primary.as_str() {
         names.reverse();

@@ -82,10 +82,11 @@ impl HtmlReport<'_> {
     }
 
     fn objectives(&self) -> Vec<(&'static str, &Objective)> {
-        vec![
-            ("Outage (RTO)", &self.a.rto),
-            ("Data loss (RPO)", &self.a.rpo),
-        ]
+        let [rto, rpo] = match self.a.restore {
+            Some(_) => ["Restore (RTO)", "Backup's age (RPO)"],
+            None => ["Outage (RTO)", "Data loss (RPO)"],
+        };
+        vec![(rto, &self.a.rto), (rpo, &self.a.rpo)]
     }
 
     fn days(&self) -> String {
@@ -217,14 +218,15 @@ impl HtmlReport<'_> {
         matches!(self.a.facts.subject, BundleSubject::Session(_))
     }
 
-    /// False for a branch without evidence. Empty lists would wrongly say that nothing happened.
+    /// False for a restore drill, and for a branch without evidence. Empty lists would wrongly say that nothing happened.
     fn has_records(&self) -> bool {
         let plan = self.a.facts.plan();
-        plan.is_none_or(|plan| {
-            plan.final_record
-                .iter()
-                .any(|record| record.evidence.is_some())
-        })
+        self.a.restore.is_none()
+            && plan.is_none_or(|plan| {
+                plan.final_record
+                    .iter()
+                    .any(|record| record.evidence.is_some())
+            })
     }
 
     fn lists(&self) -> Vec<ChangeList<'_>> {

@@ -212,6 +212,9 @@ catalogue! {
     /// No drill has passed within the policy's interval.
     DrillOverdue = "DRILL_OVERDUE", "drills",
         "docs/runbooks/alerts.md#no-drill-has-passed";
+    /// No restore drill has passed within the policy's interval for those.
+    RestoreDrillOverdue = "RESTORE_DRILL_OVERDUE", "restore drills",
+        "docs/runbooks/restore-drill.md#what-can-go-wrong";
     /// A restore or a promotion placed a legal hold, so no audit record is archived.
     ArchivingHeld = "ARCHIVING_HELD", "retention",
         "docs/operate/audit-events.md#legal-holds";

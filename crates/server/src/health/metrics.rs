@@ -132,6 +132,7 @@ pub(crate) fn registry(edge: &Edge, rpc_metrics: &RpcMetrics, assess: Assess) ->
         i64::from(plan.is_some_and(|plan| rules::is_rollover_overdue(plan, &state, now))),
     );
     drills(&mut metrics, edge, &state, now);
+    restore_drills(&mut metrics, edge, &state, now);
     revocation_lists(&mut metrics, edge);
     logouts(&mut metrics, edge);
     lines(&mut metrics, edge);
@@ -245,7 +246,7 @@ fn witness(metrics: &mut Registry, edge: &Edge, state: &domain::State) {
 }
 
 /// Registers the drill metrics, such as the time since a drill last passed. A cluster with one
-/// centre cannot run drills, so it has none.
+/// centre cannot fail over, so it has none.
 fn drills(metrics: &mut Registry, edge: &Edge, state: &domain::State, now: UnixMs) {
     let has_secondary = state
         .centres()
@@ -264,8 +265,7 @@ fn drills(metrics: &mut Registry, edge: &Edge, state: &domain::State, now: UnixM
         help,
         signed(interval_ms / 1_000),
     );
-    let passed = drill::records(state).filter(|record| record.result.passed);
-    let last = passed.map(|record| record.at).max();
+    let last = drill::last_failover_pass(state);
     let help = "1 if a drill has passed";
     gauge(metrics, "drill_passed", help, i64::from(last.is_some()));
     if let Some(since) = last.or_else(|| edge.node().audit().backups().began) {
@@ -276,6 +276,22 @@ fn drills(metrics: &mut Registry, edge: &Edge, state: &domain::State, now: UnixM
             help,
             signed(now.since(since) / 1_000),
         );
+    }
+}
+
+/// Registers the metrics of restore drills, if the policy requires them.
+fn restore_drills(metrics: &mut Registry, edge: &Edge, state: &domain::State, now: UnixMs) {
+    let Some(interval_ms) = state.policy().restore_drill_interval_ms else {
+        return;
+    };
+    let help = "The policy's longest time between two passed restore drills";
+    let interval = signed(interval_ms / 1_000);
+    gauge(metrics, "restore_drill_interval_seconds", help, interval);
+    let last = drill::last_restore_pass(state);
+    if let Some(since) = last.or_else(|| edge.node().audit().backups().began) {
+        let help = "Time since the last passed restore drill, or else since the first audit record";
+        let age = signed(now.since(since) / 1_000);
+        gauge(metrics, "restore_drill_age_seconds", help, age);
     }
 }
 

@@ -84,6 +84,9 @@ pub struct Environment {
     pub on_joining: fn(),
     /// The hooks of `tidemark dev`. They are ignored unless the cluster has a simulated clock.
     pub dev: Option<DevHooks>,
+    /// Whether this is the temporary copy of a restore drill. It has production's keys and
+    /// applications, so it calls no application and hands out nothing that it has signed.
+    pub is_drill_copy: bool,
 }
 
 impl Default for Environment {
@@ -96,6 +99,7 @@ impl Default for Environment {
             peer_overrides: BTreeMap::new(),
             on_joining: || (),
             dev: None,
+            is_drill_copy: false,
         }
     }
 }
@@ -142,7 +146,7 @@ impl Node {
             Some(path) => Some(Arc::new(BreachedPasswords::open(path)?)),
             None => None,
         };
-        let table = MethodTable::default();
+        let table = MethodTable::default().for_drill_copy(environment.is_drill_copy);
         let proxy = check::load_proxy(&config)?;
         let proxy = proxy.as_ref();
         let fetcher = ListFetcher::from_config(&config.revocation_lists, proxy)?;
@@ -258,11 +262,14 @@ impl Node {
                 _ = stopping.wait_for(|stopping| *stopping) => {}
             }
         });
-        tasks.spawn("leavers", crate::tasks::leavers::run(edge.clone()));
-        tasks.spawn("unused", crate::tasks::unused_accounts::run(edge.clone()));
         tasks.spawn("outages", crate::tasks::outages::run(edge.clone()));
-        tasks.spawn("logouts", logouts.run(edge.clone()));
-        tasks.spawn("keys", key_watcher::run(edge.clone()));
+        if !environment.is_drill_copy {
+            tasks.spawn("logouts", logouts.run(edge.clone()));
+            // These change accounts, whose digest a restore drill compares with the backup's.
+            tasks.spawn("leavers", crate::tasks::leavers::run(edge.clone()));
+            tasks.spawn("unused", crate::tasks::unused_accounts::run(edge.clone()));
+            tasks.spawn("keys", key_watcher::run(edge.clone()));
+        }
         tasks.spawn("key file", key_loader.run(edge.clone()));
         tasks.spawn(
             "progress",

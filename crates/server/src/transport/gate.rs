@@ -247,6 +247,12 @@ impl Gate {
             let refusal = Refusal::malformed(Field::Other("client_address"), should_be);
             return Err(refused(refusal));
         }
+        if self.table.is_withheld(request.uri().path()) {
+            let why =
+                "a restore drill's copy serves no OpenID Connect, and signs nothing for callers";
+            let why = why.to_owned();
+            return Err(refused(Refusal::NotAllowed { why }));
+        }
         let rpc = self.table.get(request.uri().path());
         // Refuse at once, so that the caller tries another node.
         if matches!(self.listener, Listener::Front | Listener::Back)

@@ -7,6 +7,10 @@ use std::sync::Arc;
 use proto::Method;
 pub use proto::Target;
 
+/// The starts of the names of the methods, outside OpenID Connect, that return something signed or
+/// authenticated with the cluster's keys.
+const SIGNING: [&str; 4] = ["/Export", "/GetCheckpoint", "/AttestDrill", "/TakeBackup"];
+
 /// A gRPC method, and the line that a call of it is routed to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rpc {
@@ -29,7 +33,10 @@ impl Deref for Rpc {
 
 /// All gRPC methods, by path.
 #[derive(Debug, Clone)]
-pub struct MethodTable(Arc<BTreeMap<&'static str, Arc<Rpc>>>);
+pub struct MethodTable {
+    rpcs: Arc<BTreeMap<&'static str, Arc<Rpc>>>,
+    is_drill_copy: bool,
+}
 
 impl Default for MethodTable {
     fn default() -> Self {
@@ -43,20 +50,40 @@ impl Default for MethodTable {
             };
             rpcs.insert(method.path, Arc::new(rpc));
         }
-        Self(Arc::new(rpcs))
+        Self {
+            rpcs: Arc::new(rpcs),
+            is_drill_copy: false,
+        }
     }
 }
 
 impl MethodTable {
+    /// Marks the table as that of a restore drill's copy, or not.
+    #[must_use]
+    pub(crate) fn for_drill_copy(self, is_drill_copy: bool) -> Self {
+        Self {
+            is_drill_copy,
+            ..self
+        }
+    }
+
+    /// Whether this node refuses the method to every caller. A restore drill's copy has production's
+    /// keys, so applications and auditors would trust whatever it signs.
+    pub(crate) fn is_withheld(&self, path: &str) -> bool {
+        self.is_drill_copy
+            && (path.starts_with("/tidemark.oidc.")
+                || SIGNING.iter().any(|start| path.contains(start)))
+    }
+
     /// Returns the method with this path; `None` for health and reflection.
     #[must_use]
     pub fn get(&self, path: &str) -> Option<Arc<Rpc>> {
-        self.0.get(path).cloned()
+        self.rpcs.get(path).cloned()
     }
 
     /// All methods, sorted by path.
     pub fn rpcs(&self) -> impl Iterator<Item = &Rpc> {
-        self.0.values().map(Arc::as_ref)
+        self.rpcs.values().map(Arc::as_ref)
     }
 
     /// Whether any method of the service uses the line that serves logins. Such a service is needed

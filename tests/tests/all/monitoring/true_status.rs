@@ -255,7 +255,7 @@ async fn shadow_drill(cluster: &Cluster) {
             bundle_digest: "ab".repeat(32),
             ..DrillResult::default()
         }),
-        validate_only: false,
+        ..RecordDrillRequest::default()
     };
     let record = rpc!(SessionServiceClient::record_drill);
     send(cluster.operators(1), &message, record).await.unwrap();

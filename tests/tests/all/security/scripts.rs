@@ -303,7 +303,7 @@ async fn shadow_grant_alone_opens_closes_rolls_over_records_and_cancels_shadow_d
             bundle_digest: "1".repeat(64),
             ..DrillResult::default()
         }),
-        validate_only: false,
+        ..RecordDrillRequest::default()
     };
     let recorded = script.sessions().record_drill(request(record)).await;
     recorded.unwrap();

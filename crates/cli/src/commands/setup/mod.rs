@@ -9,5 +9,5 @@ pub(crate) mod notify;
 pub mod portal;
 pub mod protos;
 pub mod serve;
-mod stop;
+pub(crate) mod stop;
 pub mod witness;

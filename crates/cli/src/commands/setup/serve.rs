@@ -202,11 +202,11 @@ async fn start_service(path: &Path, patience: Duration) -> Result<Node, Failure>
     }
 }
 
-fn read(path: &Path) -> Result<Config, Failure> {
+pub(crate) fn read(path: &Path) -> Result<Config, Failure> {
     Config::read(path).map_err(|error| Failure::pre_check(error.to_string()))
 }
 
-fn not_started(error: server::node::Error) -> Failure {
+pub(crate) fn not_started(error: server::node::Error) -> Failure {
     let what = format!("cannot start the node: {error}");
     full_disk(&what).unwrap_or_else(|| node_failure(&error, what))
 }

@@ -22,14 +22,15 @@ pub(super) async fn node(node: Node) {
 }
 
 /// Stops all nodes of a cluster that runs in this process.
-pub(super) async fn cluster(nodes: Vec<Node>) {
+pub(crate) async fn cluster(nodes: Vec<Node>) {
     let data = |node: &Node| node.lines().data().to_owned();
     let folders: Vec<PathBuf> = nodes.iter().map(data).collect();
     Node::stop_cluster(nodes).await;
     wait_until_closed(&folders).await;
 }
 
-async fn wait_until_closed(folders: &[PathBuf]) {
+/// Waits for a limited time until no store in these data folders is open.
+pub(crate) async fn wait_until_closed(folders: &[PathBuf]) {
     let deadline = Instant::now() + CLOSE_TIMEOUT;
     while let Some(open) = folders.iter().find(|data| is_open(data)) {
         if Instant::now() >= deadline {

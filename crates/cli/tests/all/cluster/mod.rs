@@ -526,6 +526,11 @@ impl RunningCommand {
         }
     }
 
+    /// Its process id.
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Waits until the command prints a line that contains `step`.
     pub fn until(&mut self, step: &str) {
         self.until_one(&[step]);

@@ -1,11 +1,15 @@
-//! The finding about a scheduled drill that nobody may open.
+//! The findings about a scheduled drill that nobody may open, and about overdue restore drills.
 
 use proto::health::Code;
 
 use super::outages::{start_without_witness, wait_until_serving};
 use super::reader::READER;
+use super::upkeep::{DAY_MS, pass};
+use crate::cluster::{Cluster, repository, tidemark};
+use crate::drill_runs::restore::{WITH_JOBS, approve_jobs, back_up, expect_drill};
 use crate::drill_runs::scripts::register_script;
 use crate::exit::DONE;
+use crate::failover::loss::harness::{approve_twice, save};
 use crate::failover::witness::harness::{
     DRILL, EAST, WEST, advance, schedule_drill, set_timetable, until_done,
 };
@@ -80,4 +84,42 @@ fn drill_by_hand_is_a_note_until_it_can_be_approved_and_is_listed_afterwards() {
     run("rollover");
     let words = ["planned", "not tested", "approved by alice, bob"];
     cluster.expect(&["drill", "list"], DONE, &words);
+}
+
+#[test]
+fn overdue_restore_drill_ends_with_a_login_on_the_copy_and_leaves_other_drills_overdue() {
+    let timetable = repository("deploy/demo/timetable.toml");
+    let cluster = Cluster::start_nodes(&[EAST, WEST], || {
+        Cluster::initialise_with(&timetable, &WITH_JOBS)
+    });
+    cluster.wait_until_protected();
+    approve_jobs(&cluster);
+    let shown = tidemark(&["policy", "show", "--profile", &cluster.profile()]);
+    let shown = String::from_utf8(shown.stdout).unwrap();
+    let policy =
+        format!("drill_interval_ms = {DAY_MS}\nrestore_drill_interval_ms = {DAY_MS}\n{shown}");
+    approve_twice(
+        &cluster,
+        &format!("policy set {}", save(&cluster, "policy.toml", policy)),
+    );
+    back_up(&cluster);
+    // Nobody logs in during the first one.
+    expect_drill(&cluster, "", DONE, &["not tested  Restore drill"]);
+    let overdue = READER
+        .sees(&cluster, Code::RestoreDrillOverdue)
+        .advises("physical", "hold a restore drill");
+    back_up(&cluster);
+    expect_drill(&cluster, "", DONE, &["PASS  Restore drill"]);
+    overdue.goes(&cluster);
+    READER
+        .sees_with(&cluster, Code::DrillOverdue, "no drill has passed")
+        .stays();
+
+    pass(&cluster, 360 * DAY_MS);
+    READER
+        .sees_with(&cluster, Code::RestoreDrillOverdue, "the last passed")
+        .stays();
+    READER
+        .sees_with(&cluster, Code::GrantUnusable, "script/restore")
+        .stays();
 }

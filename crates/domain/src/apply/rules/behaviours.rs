@@ -263,6 +263,8 @@ behaviours! {
         names_changed_controls,
         /// A firm can have machines. Their assertions have a floor, which rises where history is dropped.
         has_machines,
+        /// Restore drills have a record and a canary, and their grant may last a year.
+        has_restore_drills,
     }
 }
 

@@ -13,6 +13,7 @@ use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::rules::{V6, V7};
 use domain::audit::Kind;
 use domain::auth::portal::Portal;
+use domain::drill::restore::RestoreCheck;
 use domain::removal::{self, ItemCollector, MustRepeat, key, ledger};
 use domain::sso::signing_key::{self, SigningKey};
 use domain::topology::backup::{self, Backup, Restored};
@@ -256,4 +257,58 @@ fn retirement_becomes_an_item_only_from_rules_version_7() {
     let command = removal::record_commands(&history, items, None).remove(0);
     let refusal = world.rejected(&node(), command);
     assert_eq!(refusal, Rejection::UpgradeIncomplete { needed: V7 });
+}
+
+#[test]
+fn restore_drill_finds_a_removal_that_is_not_held_and_an_account_that_differs() {
+    let mut world = World::in_session_1();
+    let (backup, items) = back_up(&mut world, |old| {
+        old.suspend(&operator("ann"), None, "AU1");
+    });
+    let (check, digest) = (
+        RestoreCheck::new(&world.state, items.clone()),
+        backup.digests.account,
+    );
+    let mut without_holds = world.clone();
+    restore_from(&mut without_holds, backup.clone(), Vec::new());
+    let found = check.holds(&without_holds.state);
+    assert_eq!((found.checked, found.failed), (1, 1));
+    assert!(found.problems[0].contains("AU1"), "{found:?}");
+
+    restore_from(&mut world, backup, items);
+    let found = check.holds(&world.state);
+    assert_eq!((found.checked, found.failed), (1, 0));
+    assert_eq!(check.account_digest(&world.state), digest);
+    world.suspend(&operator("ann"), None, "AU1");
+    assert_ne!(check.account_digest(&world.state), digest);
+}
+
+#[test]
+fn restore_drill_does_not_count_a_removal_of_access_that_the_backup_lacks() {
+    let mut world = World::in_session_1();
+    let (_, items) = back_up(&mut world, |old| {
+        old.suspend(&operator("ann"), None, "AU1");
+    });
+    assert_eq!(items.len(), 1);
+    world.suspend(&operator("ann"), None, "AU1");
+    let check = RestoreCheck::new(&world.state, items);
+    assert!(check.holds(&world.state).is_empty());
+}
+
+#[test]
+fn restore_drill_allows_for_a_change_request_that_has_expired_since_the_backup() {
+    let mut world = World::in_session_1();
+    world.apply_change(
+        "AU1",
+        domain::directory::change_request::Act::SetEmail("new@firm.example".to_owned()),
+    );
+    let backup = take_backup(&mut world);
+    let (check, digest) = (
+        RestoreCheck::new(&world.state, Vec::new()),
+        backup.digests.account,
+    );
+    world.now = world.now.plus(500 * 24 * HOUR);
+    restore_from(&mut world, backup, Vec::new());
+    assert_ne!(world.state.digests().account, digest);
+    assert_eq!(check.account_digest(&world.state), digest);
 }

@@ -180,6 +180,7 @@ fn drill_is_untested_if_its_runner_states_that_and_otherwise_by_its_detail() {
             bundle: Digest::ZERO,
             detail: detail.to_owned(),
             not_tested,
+            ended: None,
         }))
     };
     let mut world = World::in_session_1_under(V7);

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use domain::access::policy::Policy;
-use domain::access::script;
+use domain::access::script::{self, ScriptOperation, Terms};
+use domain::apply::rules::{V7, V8};
 use domain::drill::checks::{DiscardCheck, InitiationCheck};
 use domain::drill::{DrillKind, DrillResult, RECORDS_MAX, UNGRANTED_REFUSALS_MAX, records};
+use domain::drill::{last_failover_pass, last_restore_pass};
 use domain::schedule::session::Phase;
-use domain::{Command, Digest, Rejection, State};
+use domain::{Command, Digest, Rejection, State, UnixMs};
 
-use crate::operators::approval::{granted, open, script_actor, scripted, terms, used};
+use crate::operators::approval::{grant, granted, open, script_actor, scripted, terms, used};
 use crate::world::*;
 
 fn record(kind: DrillKind, passed: bool, bundle: usize) -> Command {
@@ -20,6 +22,7 @@ fn record(kind: DrillKind, passed: bool, bundle: usize) -> Command {
         bundle: Digest::of("test", &[&bundle.to_be_bytes()]),
         detail: String::new(),
         not_tested: None,
+        ended: None,
     }))
 }
 
@@ -63,6 +66,7 @@ fn script_without_a_grant_records_a_limited_number_of_refusals_and_no_pass() {
             bundle: Digest::ZERO,
             detail: String::new(),
             not_tested: None,
+            ended: None,
         }))
     };
     let mut world = scripted();
@@ -181,4 +185,92 @@ fn drill_check_reports_an_account_that_changed_on_the_branch_without_an_audit_re
     branch.revoke_otp("AU1");
     assert_eq!(compare(&branch, &branch.rows[first..]), (1, 1, vec![]));
     assert_eq!(compare(&branch, &[]), (1, 0, vec!["AU1".to_owned()]));
+}
+
+fn restore_result(ended: UnixMs) -> DrillResult {
+    DrillResult {
+        kind: DrillKind::Restore,
+        session: None,
+        passed: true,
+        bundle: Digest::of("test", &[&ended.0.to_be_bytes()]),
+        detail: String::new(),
+        not_tested: Some(false),
+        ended: Some(ended),
+    }
+}
+
+fn submit(result: DrillResult) -> Command {
+    Command::Script(script::Command::RecordDrill(result))
+}
+
+fn canaries_for_a_year(world: &World) -> Terms {
+    Terms {
+        session: session(script::STANDING),
+        plan: Digest::ZERO,
+        deeds: [ScriptOperation::Canary].into(),
+        from: world.now,
+        until: world.now.plus(365 * 24 * HOUR),
+        ..terms(world)
+    }
+}
+
+#[test]
+fn restore_drill_needs_its_grant_and_counts_from_its_end_and_only_as_a_restore() {
+    let mut world = scripted();
+    let (yesterday, now) = (world.now.minus(24 * HOUR), world.now);
+    let for_session = terms(&world);
+    granted(&mut world, &for_session);
+    let refusal = world.rejected(&script_actor(), submit(restore_result(yesterday)));
+    assert_eq!(refusal, Rejection::NotGranted);
+    let standing = canaries_for_a_year(&world);
+    granted(&mut world, &standing);
+
+    // With a session, it would hide that session's missed drill.
+    let with_session = DrillResult {
+        session: Some(session("S2")),
+        ..restore_result(now)
+    };
+    let without_end = DrillResult {
+        ended: None,
+        ..restore_result(now)
+    };
+    for result in [with_session, without_end] {
+        let refusal = world.rejected(&script_actor(), submit(result));
+        assert!(matches!(refusal, Rejection::BadValues(_)), "{refusal:?}");
+    }
+    assert_eq!(records(&world.state).count(), 0);
+
+    world.done(&script_actor(), submit(restore_result(yesterday)));
+    assert_eq!(last_restore_pass(&world.state), Some(yesterday));
+    world.done(&script_actor(), submit(restore_result(now.plus(HOUR))));
+    assert_eq!(
+        last_restore_pass(&world.state),
+        Some(world.state.header().clock)
+    );
+    assert_eq!(last_failover_pass(&world.state), None);
+
+    let restored = last_restore_pass(&world.state);
+    world.at(world.now.plus(MINUTE));
+    world.done(
+        &operator("ann"),
+        record(DrillKind::FailoverAndReturn, true, 1),
+    );
+    assert_eq!(last_restore_pass(&world.state), restored);
+    assert!(last_failover_pass(&world.state) > restored);
+}
+
+#[test]
+fn restore_drill_its_canary_and_its_long_grant_need_rules_version_8() {
+    let mut world = World::in_session_1_under(V7);
+    let incomplete = Rejection::UpgradeIncomplete { needed: V8 };
+    let refusal = world.rejected(&operator("ann"), submit(restore_result(world.now)));
+    assert_eq!(refusal, incomplete);
+    let reset = Command::Script(script::Command::ResetCanary {
+        account: domain::AccountId::restore_canary(),
+        mailed: encrypted("mailed"),
+        issued: encrypted("issued"),
+    });
+    assert_eq!(world.rejected(&operator("ann"), reset), incomplete);
+    let refusal = world.rejected(&operator("ann"), grant(&canaries_for_a_year(&world)));
+    assert!(format!("{refusal:?}").contains("31 days"), "{refusal:?}");
 }

@@ -7,6 +7,7 @@
 //! started at most once, so a restart neither claims a missed check nor retries a failed one.
 
 mod program;
+mod single;
 
 use std::ffi::OsString;
 

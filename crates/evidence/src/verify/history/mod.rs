@@ -15,6 +15,8 @@ use crate::detail::{self, is_shadow_step};
 
 /// A shorter pause for a withdrawn window is an ordinary change-over, and no event.
 const PAUSE_MS_MIN: u64 = 3_000;
+/// A restore drill that is recorded later than this after its end is shown with both times.
+const LATE_RECORD_MS: u64 = 60_000;
 
 /// The type of an event in the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -389,7 +391,14 @@ impl HistoryBuilder {
         } else {
             "; did not pass"
         };
-        if let Some(drill) = self.drill(row) {
+        if let Some(Facts::RestoreDrill { ended, .. }) = row.read_facts() {
+            let mut summary = format!("restore of a backup into a temporary cluster{result}");
+            if row.at.since(ended) > LATE_RECORD_MS {
+                summary.push_str(&format!("; it had ended at {ended}"));
+            }
+            let event = HistoryEvent::new(EventKind::Drill, row, summary);
+            self.events.push(event);
+        } else if let Some(drill) = self.drill(row) {
             drill.summary.push_str(result);
         } else if row.subject_session().is_none() {
             // Its two switchovers have the figures.

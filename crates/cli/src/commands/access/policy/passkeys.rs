@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::render::Output;
 
 /// Keys that the node omits while they have their default, each with its comment.
-const OMITTED_KEYS: [(&str, &str); 10] = [
+const OMITTED_KEYS: [(&str, &str); 11] = [
     (
         "password_min_length",
         "# To require longer passwords:\n# password_min_length = 12\n",
@@ -29,6 +29,11 @@ const OMITTED_KEYS: [(&str, &str); 10] = [
     (
         "access_review_days",
         "# To have firms review access every quarter:\n# access_review_days = 92\n",
+    ),
+    (
+        "restore_drill_interval_ms",
+        "# To warn after eight days without a passed restore drill:\n\
+         # restore_drill_interval_ms = 691200000\n",
     ),
     (
         "two_operator_waivers",

@@ -51,8 +51,8 @@ pub struct Grant {
     /// The script's id.
     #[arg(value_parser = crate::value::script)]
     pub script: String,
-    /// The session. The grant covers its current plan only. Omit it for backups, archives, shadow drills and
-    /// switchovers.
+    /// The session. The grant covers its current plan only. Omit it for backups, archives, shadow drills,
+    /// restore drills and switchovers.
     pub session: Option<String>,
     /// An operation that the script may run. Repeatable.
     #[arg(
@@ -72,7 +72,8 @@ pub struct Grant {
     /// the start of that day. Default: when the first operator approves.
     #[arg(long, value_name = "TIME")]
     pub from: Option<String>,
-    /// The end of the grant: at most 31 days ahead, or a year for backups, archives and --shadow without participants.
+    /// The end of the grant: at most 31 days ahead, or a year for backups, archives, `--act canary`
+    /// alone, and --shadow without participants.
     #[arg(long, value_name = "TIME")]
     pub until: String,
     /// The total number of operations allowed. Default: one for each --act except `canary`, or two
@@ -98,7 +99,8 @@ pub enum Act {
     OpenUnplanned,
     /// Switch the primary role to the other centre, in either direction.
     Switchover,
-    /// Log in as canary accounts, as often as needed.
+    /// Log in as canary accounts, as often as needed. Alone and without a session, it allows restore
+    /// drills.
     Canary,
     /// Run shadow drills. `canary,shadow` is the same as --shadow.
     Shadow,

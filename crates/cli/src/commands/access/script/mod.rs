@@ -80,15 +80,11 @@ fn scope(terms: &GrantTerms) -> String {
 }
 
 fn runs(grant: &Grant, terms: &GrantTerms) -> String {
-    match terms.acts().any(|act| {
-        matches!(
-            act,
-            ScriptAct::Shadow | ScriptAct::Backup | ScriptAct::Archive
-        )
-    }) {
-        true => "unlimited".to_owned(),
-        false => format!("{} of {}", grant.used_count, terms.run_count),
+    let jobs = [ScriptAct::Shadow, ScriptAct::Backup, ScriptAct::Archive];
+    if terms.acts().any(|act| jobs.contains(&act)) || terms.acts().eq([ScriptAct::Canary]) {
+        return "unlimited".to_owned();
     }
+    format!("{} of {}", grant.used_count, terms.run_count)
 }
 
 async fn list(flags: &List, output: Output) -> Result<(), Failure> {

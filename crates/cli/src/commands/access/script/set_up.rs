@@ -202,6 +202,7 @@ async fn script_steps(
             ScriptRole::Drill => vec![ScriptAct::Canary.into(), ScriptAct::Shadow.into()],
             ScriptRole::Backup => vec![ScriptAct::Backup.into()],
             ScriptRole::Archive => vec![ScriptAct::Archive.into()],
+            ScriptRole::Restore => vec![ScriptAct::Canary.into()],
             ScriptRole::Status => continue,
         };
         let terms = GrantTerms {
@@ -221,7 +222,11 @@ async fn script_steps(
             }),
         });
     }
-    if set_up.scripts.contains_key(&ScriptRole::Drill) {
+    let with_canaries = [ScriptRole::Drill, ScriptRole::Restore];
+    if with_canaries
+        .iter()
+        .any(|role| set_up.scripts.contains_key(role))
+    {
         steps.push(Step {
             title: "enable canary accounts".to_owned(),
             act: Act::Participant(canary::enabling()),

@@ -20,6 +20,7 @@ use crate::render::{Output, local_time};
 
 pub mod args;
 mod download;
+pub(crate) mod drill;
 mod file;
 mod keys;
 mod piped;

@@ -8,7 +8,7 @@ use domain::access::registration::{CallerId, OPERATORS_MIN, restore};
 use domain::audit::RepeatReason;
 use domain::removal::ledger::{self, Cause, ITEMS_MAX};
 use domain::removal::{AccessTarget, MustRepeat, Removal, hold};
-use domain::{OperatorId, State};
+use domain::{OperatorId, State, UnixMs};
 use evidence::export::dropped::{
     DroppedRemovals, KnownChain, TrailError, TrailReader, unsettled_branches,
 };
@@ -24,6 +24,12 @@ pub(super) struct LaterRemovals {
     /// The backup's state, with the items.
     pub(super) state: State,
     pub(super) count: usize,
+    /// The removals in the trails, without the holds that the backup carries over.
+    pub(super) from_trails: Vec<MustRepeat>,
+    /// The time up to which signed records show every removal; zero if there is none.
+    pub(super) covered_until: UnixMs,
+    /// The part of `warnings` that is about the files.
+    pub(super) trail_warnings: Vec<String>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -42,6 +48,8 @@ impl LaterRemovals {
         let mut items = found.signed;
         items.extend(found.unsigned);
         items.sort_by_key(|item| (item.sequence, item.at));
+        let from_trails = items.clone();
+        let trail_warnings = warnings.clone();
         let mut state = State::clone(&opened.state);
         let mut callers: Vec<_> = plan
             .operators
@@ -94,6 +102,9 @@ impl LaterRemovals {
         Ok(Self {
             state,
             count,
+            from_trails,
+            trail_warnings,
+            covered_until,
             warnings,
         })
     }

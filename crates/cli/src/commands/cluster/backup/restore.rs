@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use consensus::storage::base::UNFINISHED;
+use custody::KeySource;
 use domain::access::registration::{CallerId, Registration};
 use domain::topology::shape::Shape;
 use domain::topology::witness::Appointment;
@@ -23,7 +24,7 @@ use super::settings::NodeSettings;
 use crate::args::read_input;
 use crate::bootstrap::{self, Additions, Base, Plan};
 use crate::commands::cluster::key::file::KeyFile;
-use crate::commands::setup::init::{self, Init};
+use crate::commands::setup::init::{self, Init, PlannedWraps};
 use crate::commands::setup::witness;
 use crate::exit::{Failure, file_failure};
 use crate::render::Output;
@@ -42,113 +43,180 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
     let keys = KeyFile::read(&flags.keys, &flags.key_source)?;
     output.note("decrypting the backup");
     let opened = file::open(&flags.file, &keys)?;
-    let mut settings = NodeSettings::choose(flags, opened.deployment.as_ref());
-    let shared_keys = flags.sources.shared_keys_warning(&flags.init);
-    settings.warnings.extend(shared_keys);
-    let plan = plan(flags, &settings, &opened)?;
-    settings.warnings.extend(lost_witness(&opened.state, &plan));
-    let wraps = flags.wraps.plan(&plan, "--init", &flags.init)?;
-    let kept_wraps = custody::wraps(&keys.text);
-    settings.warnings.extend(wraps.warnings(&plan, &kept_wraps));
-    // A recovery key belongs in offline storage, never in a node's configuration.
-    let unwrap_with = keys.source.as_ref().filter(|it| !it.is_recovery_key());
-    if keys.source.is_some() && !wraps.covers_centres(&plan) {
-        let mut replaced = keys.opened.wrap.iter().filter(|name| wraps.replaces(name));
-        if let (Some(name), Some(_)) = (replaced.next(), unwrap_with) {
-            let what = format!(
-                "--wrap {name} replaces the wrap that this command's key source opens, so the \
-                 other centre would have no key source"
-            );
-            return Err(Failure::usage(what).next("add --wrap CENTRE=SOURCE for each centre"));
-        }
-        let advice = match unwrap_with {
-            Some(_) => {
-                "each node.toml gets this command's key source as unwrap_with; where a centre \
-                 uses another, add --wrap CENTRE=SOURCE"
-            }
-            None => {
-                "set unwrap_with in each node.toml to its centre's key source before you \
-                 start the node, or restore with --wrap CENTRE=SOURCE"
-            }
-        };
-        settings
-            .warnings
-            .push(format!("the key file is wrapped: {advice}"));
-    }
-    let by: OperatorId = flags
-        .by
-        .parse()
-        .map_err(|error| Failure::usage(format!("--by: {error}")))?;
-    if !plan.operators.contains(&by) {
-        return Err(Failure::usage(format!(
-            "--by: {by} is not an operator of the new cluster; name one, or add {by} to \
-                 --operators"
-        )));
-    }
-    if !(1..=server::edge::request::REASON_BYTES_MAX).contains(&flags.reason.len()) {
-        return Err(Failure::usage("--reason must be 1 to 256 bytes long"));
-    }
-    if flags
-        .reason
-        .contains(domain::primitives::text::is_misleading)
-    {
-        return Err(Failure::usage(
-            "--reason must be one line without control characters",
-        ));
-    }
-    let additions = flags.production.additions(&plan)?;
-    let cards = flags.card_anchors.as_deref().map(anchors).transpose()?;
-    let later = LaterRemovals::prepare(&flags.audit, &opened, &keys.opened.keyring, &plan, &by)?;
-    settings.warnings.extend(later.warnings);
-    settings
-        .warnings
-        .extend(unknown_callers(&opened.state, &plan));
-    let (mut state, old_cluster) = (later.state, opened.backup.cluster);
-    let new_keys = RestoredKeys::prepare(&flags.keys, &keys, old_cluster, &mut state, plan.now)?;
-    settings.warnings.extend(new_keys.warnings);
-    let passkeys = state.policy().passkeys.as_deref();
-    settings
-        .warnings
-        .extend(flags.production.warnings(&plan, passkeys));
-    let base = Base {
-        backup: &opened.backup,
-        state: &state,
-        keys: &new_keys.text,
-        keyring: &new_keys.keyring,
-        unwrap_with,
-        cards: cards.as_deref(),
-        by,
-        reason: flags.reason.clone(),
+    let mut restore = PlannedRestore::new(flags, &keys, &opened, |_| ())?;
+    let later = restore.read_trails()?;
+    let held = later.count;
+    let id = restore.write(later, |text| output.note(text))?;
+    let cluster = match id {
+        Some(id) => Some(NewCluster {
+            id,
+            witness: witness::read_first(&restore.plan, &flags.init)?,
+            recovery_key: restore.wraps.new_recovery_key(),
+        }),
+        None => None,
     };
-    for warning in &settings.warnings {
-        output.note(&format!("warning: {warning}"));
-    }
-    let cluster = if flags.dry_run {
-        bootstrap::check(&plan, &base)?;
-        None
-    } else {
-        output.note("writing the new cluster");
-        let written = wraps.with_wrapped_keys(&new_keys.text, keys.source.as_ref(), |keys| {
-            let additions = Additions { keys, ..additions };
-            write(&flags.init, |dir| {
-                flags.production.fill(&plan, Some(&base), &additions, dir)
-            })
-        });
-        Some(NewCluster {
-            id: written?,
-            witness: witness::read_first(&plan, &flags.init)?,
-            recovery_key: wraps.new_recovery_key(),
-        })
-    };
+    let (plan, settings) = (&restore.plan, &restore.settings);
     print_result(
         flags,
         &opened,
-        &plan,
-        &settings,
+        plan,
+        settings,
         cluster.as_ref(),
-        later.count,
+        held,
         output,
     )
+}
+
+/// A restore whose flags and backup are valid.
+pub(super) struct PlannedRestore<'a> {
+    flags: &'a Restore,
+    keys: &'a KeyFile,
+    opened: &'a VerifiedBackup,
+    pub(super) plan: Plan,
+    settings: NodeSettings,
+    wraps: PlannedWraps,
+    /// The key source for the nodes' configuration.
+    unwrap_with: Option<&'a KeySource>,
+    by: OperatorId,
+    additions: Additions,
+    cards: Option<String>,
+}
+
+impl<'a> PlannedRestore<'a> {
+    /// Plans the new cluster. `adjust` may change the plan in ways that no flag can express.
+    pub(super) fn new(
+        flags: &'a Restore,
+        keys: &'a KeyFile,
+        opened: &'a VerifiedBackup,
+        adjust: impl FnOnce(&mut Plan),
+    ) -> Result<Self, Failure> {
+        let mut settings = NodeSettings::choose(flags, opened.deployment.as_ref());
+        let shared_keys = flags.sources.shared_keys_warning(&flags.init);
+        settings.warnings.extend(shared_keys);
+        let mut plan = plan(flags, &settings, opened)?;
+        adjust(&mut plan);
+        settings.warnings.extend(lost_witness(&opened.state, &plan));
+        let wraps = flags.wraps.plan(&plan, "--init", &flags.init)?;
+        let kept_wraps = custody::wraps(&keys.text);
+        settings.warnings.extend(wraps.warnings(&plan, &kept_wraps));
+        // A recovery key belongs in offline storage, never in a node's configuration.
+        let unwrap_with = keys.source.as_ref().filter(|it| !it.is_recovery_key());
+        if keys.source.is_some() && !wraps.covers_centres(&plan) {
+            let mut replaced = keys.opened.wrap.iter().filter(|name| wraps.replaces(name));
+            if let (Some(name), Some(_)) = (replaced.next(), unwrap_with) {
+                let what = format!(
+                    "--wrap {name} replaces the wrap that this command's key source opens, so the \
+                 other centre would have no key source"
+                );
+                return Err(Failure::usage(what).next("add --wrap CENTRE=SOURCE for each centre"));
+            }
+            let advice = match unwrap_with {
+                Some(_) => {
+                    "each node.toml gets this command's key source as unwrap_with; where a centre \
+                 uses another, add --wrap CENTRE=SOURCE"
+                }
+                None => {
+                    "set unwrap_with in each node.toml to its centre's key source before you \
+                 start the node, or restore with --wrap CENTRE=SOURCE"
+                }
+            };
+            settings
+                .warnings
+                .push(format!("the key file is wrapped: {advice}"));
+        }
+        let by: OperatorId = flags
+            .by
+            .parse()
+            .map_err(|error| Failure::usage(format!("--by: {error}")))?;
+        if !plan.operators.contains(&by) {
+            return Err(Failure::usage(format!(
+                "--by: {by} is not an operator of the new cluster; name one, or add {by} to \
+                 --operators"
+            )));
+        }
+        if !(1..=server::edge::request::REASON_BYTES_MAX).contains(&flags.reason.len()) {
+            return Err(Failure::usage("--reason must be 1 to 256 bytes long"));
+        }
+        if flags
+            .reason
+            .contains(domain::primitives::text::is_misleading)
+        {
+            return Err(Failure::usage(
+                "--reason must be one line without control characters",
+            ));
+        }
+        let additions = flags.production.additions(&plan)?;
+        let cards = flags.card_anchors.as_deref().map(anchors).transpose()?;
+        Ok(Self {
+            flags,
+            keys,
+            opened,
+            plan,
+            settings,
+            wraps,
+            unwrap_with,
+            by,
+            additions,
+            cards,
+        })
+    }
+
+    /// Reads the removals of access that came after the backup.
+    pub(super) fn read_trails(&self) -> Result<LaterRemovals, Failure> {
+        let keyring = &self.keys.opened.keyring;
+        LaterRemovals::prepare(
+            &self.flags.audit,
+            self.opened,
+            keyring,
+            &self.plan,
+            &self.by,
+        )
+    }
+
+    /// Writes the new cluster, and returns its id. A dry run only validates it. `note` gets the
+    /// warnings and the progress.
+    pub(super) fn write(
+        &mut self,
+        later: LaterRemovals,
+        note: impl Fn(&str),
+    ) -> Result<Option<ClusterId>, Failure> {
+        let (flags, keys, plan) = (self.flags, self.keys, &self.plan);
+        let warnings = &mut self.settings.warnings;
+        warnings.extend(later.warnings);
+        warnings.extend(unknown_callers(&self.opened.state, plan));
+        let (mut state, old_cluster) = (later.state, self.opened.backup.cluster);
+        let new_keys = RestoredKeys::prepare(&flags.keys, keys, old_cluster, &mut state, plan.now)?;
+        warnings.extend(new_keys.warnings);
+        let passkeys = state.policy().passkeys.as_deref();
+        warnings.extend(flags.production.warnings(plan, passkeys));
+        let base = Base {
+            backup: &self.opened.backup,
+            state: &state,
+            keys: &new_keys.text,
+            keyring: &new_keys.keyring,
+            unwrap_with: self.unwrap_with,
+            cards: self.cards.as_deref(),
+            by: self.by.clone(),
+            reason: flags.reason.clone(),
+        };
+        for warning in warnings.iter() {
+            note(&format!("warning: {warning}"));
+        }
+        if flags.dry_run {
+            return bootstrap::check(plan, &base).map(|()| None);
+        }
+        note("writing the new cluster");
+        let additions = std::mem::take(&mut self.additions);
+        let written = self
+            .wraps
+            .with_wrapped_keys(&new_keys.text, keys.source.as_ref(), |keys| {
+                let additions = Additions { keys, ..additions };
+                write(&flags.init, |dir| {
+                    flags.production.fill(plan, Some(&base), &additions, dir)
+                })
+            });
+        written.map(Some)
+    }
 }
 
 /// The cluster that a restore has written.

@@ -6,6 +6,7 @@ pub(crate) mod list;
 use std::path::Path;
 
 use self::args::{Check, Drill as Flags, Run};
+use crate::commands::cluster::backup;
 use crate::exit::Failure;
 use crate::profile::Profile;
 use crate::render::Output;
@@ -19,6 +20,9 @@ use evidence::summary::Report;
 /// The failure, with its exit code.
 pub async fn run(flags: &Flags, output: Output) -> Result<(), Failure> {
     match flags {
+        Flags::Start(start) if flags.is_restore() => {
+            Box::pin(backup::drill::run(start, output)).await
+        }
         Flags::Start(flags) => Box::pin(live::run(flags, output)).await,
         Flags::List(flags) => list::run(flags, output).await,
         Flags::Run(flags) => play(flags, output).await,

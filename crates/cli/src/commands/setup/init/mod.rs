@@ -17,6 +17,7 @@ use server::config::address::Host;
 
 pub use self::production::Production;
 pub use self::wraps::KeyWraps;
+pub(crate) use self::wraps::PlannedWraps;
 use super::witness::{self, FirstWitness};
 use crate::args::read_input;
 use crate::bootstrap::certificates::KeySources;

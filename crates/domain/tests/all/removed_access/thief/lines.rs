@@ -4,6 +4,7 @@ use std::mem::take;
 
 use domain::audit::{RepeatReason, Row};
 use domain::directory::{account, participant};
+use domain::drill::restore::RestoreCheck;
 use domain::removal::{
     self, AccessTarget, ItemCollector, MustRepeat, Reply, Selection, Waiver, ledger,
 };
@@ -401,6 +402,8 @@ pub(super) fn restore(world: &mut World, items: Option<Vec<MustRepeat>>) -> Sess
     let backup = Backup::from_state(&world.state, origin, 1).unwrap();
     let history = session(&format!("restore-{}", backup.audit.sequence));
     let mut founding = Box::new(world.state.founding().unwrap().clone());
+    let check = RestoreCheck::new(&world.state, items.clone().unwrap_or_default());
+    let account_digest = backup.digests.account;
     world.state = backup::base(&world.state);
     if let Some(items) = items {
         ledger::preload(&mut world.state, &backup, items, at);
@@ -415,6 +418,9 @@ pub(super) fn restore(world: &mut World, items: Option<Vec<MustRepeat>>) -> Sess
         reason: "test".to_owned(),
     }));
     world.done(&node(), Command::Cluster(cluster::Command::Found(founding)));
+    // A restore drill must not fail a correct restore, whatever was removed.
+    assert_eq!(check.holds(&world.state).problems, [""; 0]);
+    assert_eq!(check.account_digest(&world.state), account_digest);
     history
 }
 

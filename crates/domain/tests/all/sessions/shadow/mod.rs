@@ -278,6 +278,7 @@ fn shadow_drill_is_recorded_as_passed_only_under_its_own_kind_after_its_rollover
             bundle: Digest([5; 32]),
             detail: String::new(),
             not_tested: None,
+            ended: None,
         }))
     };
     let mut main = ready();

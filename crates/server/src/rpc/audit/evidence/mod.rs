@@ -259,7 +259,7 @@ impl Selection<'_> {
                     .find(|one| Some(one.cause) == cause && one.cluster == self.state.cluster());
                 history.map(|one| (one.id.clone(), *sequence))
             }
-            BundleSubject::Period => None,
+            BundleSubject::Period | BundleSubject::RestoreDrill => None,
         };
         let Some((id, mut next)) = fork else {
             return Ok(None);
@@ -328,7 +328,7 @@ fn find_plan<'a>(state: &'a State, session: &str) -> Result<&'a Plan, Refusal> {
 }
 
 /// Returns the script permissions (grants) to include in the bundle. For a session, that is the one
-/// that opened it. For a period, they are those that allowed the caller a switchover.
+/// that opened it. Otherwise they are those that allowed the caller its kind of drill.
 fn grants(
     state: &State,
     subject: &BundleSubject,
@@ -347,6 +347,11 @@ fn grants(
                 && terms.from <= during.end
                 && during.start < terms.until
         }
+        BundleSubject::RestoreDrill => {
+            matches!(caller, Caller::Script(script) if *script == grant.terms.script)
+                && grant.terms.is_for_restore_drills()
+                && grant.withdrawn.is_none()
+        }
         BundleSubject::RoleChange { .. } => false,
     };
     state.grants().filter(applies).cloned().collect()
@@ -364,6 +369,7 @@ fn participants(state: &State, subject: &BundleSubject) -> BTreeMap<ParticipantI
         BundleSubject::Session(_) | BundleSubject::Period | BundleSubject::RoleChange { .. } => {
             true
         }
+        BundleSubject::RestoreDrill => false,
     };
     state
         .participants()
@@ -375,7 +381,9 @@ fn participants(state: &State, subject: &BundleSubject) -> BTreeMap<ParticipantI
 fn logouts(state: &State, subject: &BundleSubject) -> Vec<LogoutTally> {
     match subject {
         BundleSubject::Session(plan) => logout::tallies(state, &plan.session.id).cloned().collect(),
-        BundleSubject::Period | BundleSubject::RoleChange { .. } => Vec::new(),
+        BundleSubject::Period | BundleSubject::RoleChange { .. } | BundleSubject::RestoreDrill => {
+            Vec::new()
+        }
     }
 }
 
@@ -390,6 +398,10 @@ fn granted_period(
     let period = match subject {
         Some(Subject::Session(session)) => limit.session_period(find_plan(state, session)?),
         Some(Subject::RoleChange(_)) => return Err(refused(Rejection::ScriptMayNot)),
+        // Its bundle has no audit records.
+        Some(Subject::RestoreDrill(_)) => limit
+            .runs_restore_drills()
+            .then_some(UnixMs(0)..=UnixMs::NEVER),
         None => limit.switchover_period(),
     };
     period.ok_or_else(|| refused(Rejection::NotGranted))
@@ -428,6 +440,7 @@ pub(super) async fn export(
             selection.session(plan, (since, until)).await?
         }
         Some(Subject::RoleChange(skip)) => selection.role_change(*skip).await?,
+        Some(Subject::RestoreDrill(_)) => BundleSubject::RestoreDrill,
         None => selection.period(since, until).await?,
     };
     let repeats = Box::pin(selection.check_repeats(&subject)).await?;
@@ -451,8 +464,12 @@ pub(super) async fn export(
             return Err(unavailable("this node has no list of the dropped records"));
         }
     }
-    let service = service_facts::collect(edge, &state, (span.0, span.1.min(now)));
-    let service = Box::pin(service).await?;
+    let service = if subject == BundleSubject::RestoreDrill {
+        None
+    } else {
+        let service = service_facts::collect(edge, &state, (span.0, span.1.min(now)));
+        Some(Box::pin(service).await?)
+    };
     let facts = ClusterFacts {
         cluster: founding.cluster,
         title: founding.title.clone(),
@@ -473,7 +490,7 @@ pub(super) async fn export(
         gaps,
         institution: state.policy().institution().name.clone(),
         drill_callers: drill_callers(&state),
-        service: Some(service),
+        service,
         node_keys: state.node_keys().cloned().collect(),
         repeats,
     };

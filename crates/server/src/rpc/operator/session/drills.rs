@@ -17,6 +17,7 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::request::{RpcCall, check_display_text};
 use crate::edge::{Edge, WriteMode};
+use crate::rpc::fields::read_optional_time;
 use crate::rpc::paging;
 
 /// Maximum number of listed drills that have no stored result. The limit lets them fit on one page
@@ -103,7 +104,7 @@ pub(super) async fn record(
     let key = call.key(&body.request_id, edge.keyring())?;
     let submitted = body.result.clone().unwrap_or_default();
     let kind = DrillKind::from_name(&submitted.kind).ok_or_else(|| {
-        let should_be = "planned, primary-off, failover-and-return or shadow";
+        let should_be = "planned, primary-off, failover-and-return, shadow or restore";
         Refusal::malformed(Field::Required("kind"), should_be)
     })?;
     check_display_text("detail", &submitted.detail)?;
@@ -115,6 +116,7 @@ pub(super) async fn record(
         bundle: convert::read_digest(&submitted.bundle_digest, "bundle_digest")?,
         detail: submitted.detail,
         not_tested: submitted.not_tested,
+        ended: read_optional_time(body.end_time.as_ref(), "end_time")?,
     };
     let line = edge.router().line(&call)?;
     // During an upgrade the result is still recorded, and its detail stands in for this field.

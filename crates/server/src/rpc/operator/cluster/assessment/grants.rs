@@ -112,7 +112,7 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
     findings.otherwise(Code::GrantUnusable, observed);
 }
 
-/// Reports the grant of a backup, archive or shadow drill job.
+/// Reports the grant of a backup, archive or drill job.
 fn job_finding(survey: &Survey<'_>, due: &DueOperation<'_>, observed: String) -> Finding {
     let (terms, script) = (due.terms, &due.terms.script);
     let withdraw = format!("script withdraw {:.12}", terms.id().to_string());
@@ -128,6 +128,9 @@ fn job_finding(survey: &Survey<'_>, due: &DueOperation<'_>, observed: String) ->
     } else if due.operation == Operation::Archive {
         let effect = "without a grant, the job archives no audit record, and the disks fill";
         ("--act archive", effect)
+    } else if due.operation == Operation::Canary {
+        let effect = "without a grant, no restore drill is signed or recorded";
+        ("--act canary", effect)
     } else {
         let effect = "without a grant, no shadow drill shows that the secondary can serve";
         ("--shadow", effect)
@@ -226,8 +229,8 @@ fn due_operations<'a>(grants: &[KnownGrant<'a>], now: UnixMs) -> Vec<DueOperatio
 
 /// Whether a timer relies on the grant. Grants with participants are for single tests.
 fn is_regular(operation: Operation, terms: &Terms) -> bool {
-    [Operation::Shadow, Operation::Backup, Operation::Archive].contains(&operation)
-        && terms.participants.is_empty()
+    let is_job = [Operation::Shadow, Operation::Backup, Operation::Archive].contains(&operation);
+    (is_job && terms.participants.is_empty()) || terms.is_for_restore_drills()
 }
 
 fn ends_soon(

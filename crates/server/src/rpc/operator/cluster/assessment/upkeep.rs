@@ -171,27 +171,43 @@ fn held_archiving(survey: &Survey<'_>) -> Option<Finding> {
 
 /// There is no check unless the policy sets an interval.
 fn drills(survey: &Survey<'_>, findings: &mut Findings) {
-    let Some(interval_ms) = survey.state.policy().drill_interval_ms else {
-        return;
-    };
-    let passed = drill::records(survey.state).filter(|record| record.result.passed);
-    let last = passed.map(|record| record.at).max();
-    let observed = match last {
-        Some(last) => format!("the last passed drill ended at {last}"),
-        None => "no drill has passed yet".to_owned(),
-    };
-    if last.is_some_and(|last| survey.now.since(last) <= interval_ms) {
-        findings.otherwise(Code::DrillOverdue, observed);
-        return;
+    let (state, policy) = (survey.state, survey.state.policy());
+    let kinds = [
+        (
+            Code::DrillOverdue,
+            "drill",
+            policy.drill_interval_ms,
+            drill::last_failover_pass(state),
+        ),
+        (
+            Code::RestoreDrillOverdue,
+            "restore drill",
+            policy.restore_drill_interval_ms,
+            drill::last_restore_pass(state),
+        ),
+    ];
+    for (code, noun, interval_ms, last) in kinds {
+        let Some(interval_ms) = interval_ms else {
+            continue;
+        };
+        let observed = match last {
+            Some(last) => format!("the last passed {noun} ended at {last}"),
+            None => format!("no {noun} has passed yet"),
+        };
+        if last.is_some_and(|last| survey.now.since(last) <= interval_ms) {
+            findings.otherwise(code, observed);
+            continue;
+        }
+        let interval = match interval_ms / HOUR_MS {
+            hours @ ..48 => format!("{hours} h"),
+            hours => format!("{} days", hours / 24),
+        };
+        let observed = format!("{observed}, and the policy requires one every {interval}");
+        let step = Step::physical(format!(
+            "hold a {noun}; if a timer runs them, read its log and check its grant"
+        ));
+        findings.add(Finding::upkeep(code, Impact::Attention, observed).step(step));
     }
-    let interval = match interval_ms / HOUR_MS {
-        hours @ ..48 => format!("{hours} h"),
-        hours => format!("{} days", hours / 24),
-    };
-    let observed = format!("{observed}, and the policy requires one every {interval}");
-    let step =
-        Step::physical("hold a drill; if a timer runs them, read its log and check its grant");
-    findings.add(Finding::upkeep(Code::DrillOverdue, Impact::Attention, observed).step(step));
 }
 
 fn logouts(survey: &Survey<'_>, findings: &mut Findings) {

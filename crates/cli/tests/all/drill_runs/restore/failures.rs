@@ -1,0 +1,115 @@
+//! Each fault of the inputs fails a restore drill at a stage that the report names.
+
+use std::fs;
+
+use super::{
+    INCOMPLETE, back_up, expect_drill, export_trail, latest_report, production, result_of, verdicts,
+};
+use crate::cluster::Cluster;
+use crate::exit::{LOSS, MISMATCH, USAGE};
+use crate::failover::loss::harness::change;
+
+#[track_caller]
+fn expect_failure(cluster: &Cluster, flags: &str, code: i32, stage: &str, cause: &str) {
+    let named = format!("the stage \"{stage}\" failed");
+    expect_drill(cluster, flags, code, &[&named, cause]);
+    let report = latest_report(cluster);
+    assert_eq!(report["result"], "FAIL");
+    assert_eq!(result_of(&report, "restore-erased"), "PASS");
+    let mut stages = report["restore"]["stages"].as_array().unwrap().iter();
+    let failed = stages.find(|stage| stage["result"] == "FAIL").unwrap();
+    assert_eq!(failed["title"], stage);
+}
+
+fn flip_a_bit(file: &std::path::Path, from_end: usize) {
+    let mut bytes = fs::read(file).unwrap();
+    let at = bytes.len() - from_end;
+    bytes[at] ^= 1;
+    fs::write(file, bytes).unwrap();
+}
+
+#[test]
+fn missing_stale_or_altered_inputs_and_wrong_keys_fail_at_their_stage() {
+    const FETCH: &str = "Fetch the newest backup";
+    const VERIFY: &str = "Decrypt and verify the backup";
+    const AUDIT: &str = "Read the audit records";
+    let cluster = production();
+    export_trail(&cluster);
+    // The backup lacks the canary, so that no run waits for an app's code.
+    let stored = back_up(&cluster);
+    fs::create_dir(cluster.path("empty")).unwrap();
+    expect_failure(
+        &cluster,
+        "--store empty",
+        INCOMPLETE,
+        FETCH,
+        "has no backup",
+    );
+    expect_failure(
+        &cluster,
+        "--store-program false",
+        INCOMPLETE,
+        FETCH,
+        "false ended with",
+    );
+    expect_failure(
+        &cluster,
+        "--rpo 0s",
+        LOSS,
+        "Check the backup's age",
+        "the limit is 0 s",
+    );
+    assert_eq!(
+        result_of(&latest_report(&cluster), "restore-digest"),
+        "PASS"
+    );
+
+    expect_failure(
+        &cluster,
+        "--keys absent",
+        INCOMPLETE,
+        "Open the key file",
+        "absent",
+    );
+    let other = Cluster::initialise();
+    let flags = format!("--keys {}", other.path("nodes/1/keys.toml").display());
+    expect_failure(&cluster, &flags, MISMATCH, VERIFY, "another cluster's");
+
+    expect_failure(&cluster, "--audit absent", INCOMPLETE, AUDIT, "absent");
+    expect_failure(
+        &cluster,
+        "--audit trail.audit",
+        MISMATCH,
+        AUDIT,
+        "trail.audit",
+    );
+    change(&cluster, "account suspend C00001U1");
+    export_trail(&cluster);
+    flip_a_bit(&cluster.path("trail.audit"), 1_000);
+    expect_failure(
+        &cluster,
+        "--audit trail.audit",
+        MISMATCH,
+        AUDIT,
+        "trail.audit",
+    );
+
+    flip_a_bit(&stored, 500);
+    expect_failure(&cluster, "", MISMATCH, VERIFY, "damaged");
+    assert_eq!(verdicts(&cluster), ["FAIL"; 9]);
+
+    // These are refused before the drill begins.
+    expect_drill(
+        &cluster,
+        "--unwrap-with file:recovery.key",
+        USAGE,
+        &["never uses a recovery key"],
+    );
+    expect_drill(
+        &cluster,
+        "--close-after 1m",
+        USAGE,
+        &["takes no --close-after"],
+    );
+    assert_eq!(verdicts(&cluster).len(), 9);
+}

@@ -1,0 +1,198 @@
+//! Fetches a cluster's newest backup from the backup job's store. It never writes there.
+
+use std::io::{self, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::fs::File;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::process::Command;
+use toolkit::exit::{Failure, file_failure};
+
+/// The limit for the whole fetch. The backup job allows each transfer as long.
+const FETCH_LIMIT: Duration = Duration::from_secs(20 * 60);
+const LIST_BYTES_MAX: u64 = 64 << 20;
+const BACKUP_BYTES_MAX: u64 = 256 << 30;
+/// A copy that is incomplete, and has not grown after this time, is damaged.
+const GROWTH_WAIT: Duration = Duration::from_secs(3);
+
+/// A folder, one file, or a place that the job's store program reads.
+#[derive(Debug)]
+pub(super) struct BackupStore {
+    pub(super) place: PathBuf,
+    pub(super) program: Option<PathBuf>,
+}
+
+impl BackupStore {
+    /// Copies the newest backup into `folder`, under its own name, and returns that file.
+    pub(super) async fn fetch_newest(
+        &self,
+        cluster: &str,
+        folder: &Path,
+    ) -> Result<PathBuf, Failure> {
+        let fetched =
+            tokio::time::timeout(FETCH_LIMIT, Box::pin(self.fetch(cluster, folder))).await;
+        fetched.unwrap_or_else(|_| {
+            let (place, minutes) = (self.place.display(), FETCH_LIMIT.as_secs() / 60);
+            let what = format!("{place} did not deliver the backup within {minutes} minutes");
+            Err(Failure::pre_check(what).next("check the store, and the network to it"))
+        })
+    }
+
+    async fn fetch(&self, cluster: &str, folder: &Path) -> Result<PathBuf, Failure> {
+        let is_file = tokio::fs::metadata(&self.place)
+            .await
+            .is_ok_and(|it| it.is_file());
+        if let Some(name) = self.place.file_name().filter(|_| is_file) {
+            let to = folder.join(name);
+            let copied = tokio::fs::copy(&self.place, &to).await;
+            copied.map_err(|error| file_failure("fetch", &self.place, &error))?;
+            return Ok(to);
+        }
+        let names = self.list().await;
+        let names = names.map_err(|error| self.failure("list", "", &error))?;
+        let name = newest(&names, cluster).ok_or_else(|| {
+            let (place, start) = (self.place.display(), name_start(cluster));
+            let what = format!("{place} has no backup of this cluster, named {start}TIME.backup");
+            Failure::pre_check(what).next(
+                "check the backup job and --store; for a backup of another name, give its path",
+            )
+        })?;
+        let (to, mut previous) = (folder.join(name), None);
+        loop {
+            let bytes = self.get(name, &to).await;
+            let bytes = bytes.map_err(|error| self.failure("fetch", name, &error))?;
+            // The job may be storing this copy now. The next stage names any lasting damage.
+            if previous == Some(bytes) || is_whole(&to) {
+                return Ok(to);
+            }
+            previous = Some(bytes);
+            tokio::time::sleep(GROWTH_WAIT).await;
+        }
+    }
+
+    fn failure(&self, verb: &str, name: &str, error: &io::Error) -> Failure {
+        file_failure(verb, &self.place.join(name), error)
+            .next("check --store, and this machine's disk; a remote store needs --store-program")
+    }
+
+    async fn list(&self) -> io::Result<Vec<String>> {
+        if let Some(program) = &self.program {
+            let mut text = Vec::new();
+            self.call(program, &["list"], LIST_BYTES_MAX, &mut text)
+                .await?;
+            let text = String::from_utf8_lossy(&text);
+            return Ok(text.lines().map(str::to_owned).collect());
+        }
+        let (mut entries, mut names) = (tokio::fs::read_dir(&self.place).await?, Vec::new());
+        while let Some(entry) = entries.next_entry().await? {
+            names.extend(entry.file_name().into_string());
+        }
+        Ok(names)
+    }
+
+    async fn get(&self, name: &str, to: &Path) -> io::Result<u64> {
+        let mut file = File::create(to).await?;
+        match &self.program {
+            Some(program) => {
+                self.call(program, &["get", name], BACKUP_BYTES_MAX, &mut file)
+                    .await
+            }
+            None => {
+                copy(
+                    File::open(self.place.join(name)).await?,
+                    BACKUP_BYTES_MAX,
+                    &mut file,
+                )
+                .await
+            }
+        }
+    }
+
+    /// Runs the store program. Its stderr is the runner's, and so stays out of the evidence.
+    async fn call(
+        &self,
+        program: &Path,
+        arguments: &[&str],
+        limit: u64,
+        to: &mut (impl AsyncWrite + Unpin),
+    ) -> io::Result<u64> {
+        let name = program.display();
+        let mut command = Command::new(program);
+        command
+            .args(arguments)
+            .env("TIDEMARK_BACKUP_TO", &self.place);
+        command
+            .env_remove("TIDEMARK_UNWRAP_WITH")
+            .kill_on_drop(true);
+        let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
+        let mut child = child.map_err(|error| io::Error::other(format!("{name}: {error}")))?;
+        let stdout = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let bytes = copy(stdout, limit, to).await?;
+        let status = child.wait().await?;
+        if !status.success() {
+            return Err(io::Error::other(format!("{name} ended with {status}")));
+        }
+        Ok(bytes)
+    }
+}
+
+async fn copy(
+    from: impl AsyncRead + Unpin,
+    limit: u64,
+    to: &mut (impl AsyncWrite + Unpin),
+) -> io::Result<u64> {
+    let mut from = tokio::io::BufReader::with_capacity(1 << 20, from.take(limit));
+    let bytes = tokio::io::copy_buf(&mut from, to).await?;
+    to.flush().await?;
+    if bytes == limit {
+        return Err(io::Error::other(format!("it has {limit} bytes or more")));
+    }
+    Ok(bytes)
+}
+
+fn is_whole(file: &Path) -> bool {
+    std::fs::File::open(file)
+        .is_ok_and(|file| credential::backup::check(BufReader::new(file)).is_ok())
+}
+
+fn name_start(cluster: &str) -> String {
+    format!("tidemark-{cluster:.8}-")
+}
+
+/// The job's names end with the time in UTC, so the greatest is the newest. The name is not trusted:
+/// the backup's age comes from its authenticated header.
+fn newest<'n>(names: &'n [String], cluster: &str) -> Option<&'n str> {
+    let start = name_start(cluster);
+    let is_of_job = |name: &&str| {
+        let time = name
+            .strip_prefix(&start)
+            .and_then(|rest| rest.strip_suffix("Z.backup"));
+        time.is_some_and(|time| {
+            time.chars()
+                .all(|it| it.is_ascii_digit() || "T.".contains(it))
+        })
+    };
+    names.iter().map(|name| name.trim()).filter(is_of_job).max()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn newest_backup_is_of_this_cluster_and_named_by_the_job() {
+        let names = [
+            "tidemark-0a1b2c3d-20300608T084000.123Z.backup",
+            "tidemark-0a1b2c3d-20300608T094000.007Z.backup",
+            "tidemark-0a1b2c3d-20300608T104000.000Z.backup.part",
+            "tidemark-0a1b2c3d-9/../../Z.backup",
+            "tidemark-ffffffff-20300608T114000.000Z.backup",
+            "upgrade.backup",
+        ]
+        .map(str::to_owned);
+        assert_eq!(newest(&names, "0a1b2c3d-0000"), Some(names[1].as_str()));
+        assert_eq!(newest(&names, "00000000-0000"), None);
+    }
+}
