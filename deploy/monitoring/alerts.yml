@@ -410,6 +410,17 @@ groups:
           summary: No drill has passed recently.
           runbook: docs/runbooks/alerts.md#no-drill-has-passed
 
+      # Both series exist only if the policy sets restore_drill_interval_ms.
+      - alert: TidemarkRestoreDrillOverdue
+        expr: |
+          min by (job) (tidemark_restore_drill_age_seconds and on (job, instance) tidemark:current)
+            > max by (job) (tidemark_restore_drill_interval_seconds and on (job, instance) tidemark:current)
+        for: 1h
+        labels: {severity: warning, code: RESTORE_DRILL_OVERDUE}
+        annotations:
+          summary: No restore drill has passed recently.
+          runbook: docs/runbooks/restore-drill.md#what-can-go-wrong
+
       - alert: TidemarkPortalNotReady
         expr: max by (job, instance) (tidemark_portal_ready or up{job=~"tidemark.*",component="portal"}) == 0
         for: 2m

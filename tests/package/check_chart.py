@@ -44,7 +44,26 @@ class Chart(ChartCase):
                     for secret in (volume["secret"] for volume in pod["volumes"] if "secret" in volume):
                         self.assertEqual(secret["secretName"], name.split("/")[1].removesuffix("-test"))
                         mounted[secret["secretName"]] = {item["key"] for item in secret["items"]}
+            # Its job is off by default.
+            secrets.pop("restore", None)
             self.assertEqual(mounted, secrets)
+
+    def test_restore_drill_is_off_by_default_and_runs_only_at_a_centre(self):
+        store = [{"name": "TIDEMARK_BACKUP_TO", "value": "s3:tidemark/hourly"}]
+        on = {"jobs": {"restore": {"enabled": True, "extraEnv": store}}}
+        self.assertNotIn("CronJob/restore", self.render("west"))
+        self.assert_refused("witness", "", "jobs.restore.enabled.*witness's site", on)
+        self.assert_refused("west", "--set jobs.restore.enabled=true", "TIDEMARK_BACKUP_TO")
+        west = self.render("west", "", on)
+        kubernetes_validate.validate(west["CronJob/restore"], "1.34", strict=True)
+        (pod,) = pods(west["CronJob/restore"])
+        secrets = [volume["secret"] for volume in pod["spec"]["volumes"] if "secret" in volume]
+        mounted = {one["secretName"]: {item["key"] for item in one["items"]} for one in secrets}
+        own = {"peer.pem", "restore.pem", "restore.key", "restore.profile.toml"}
+        self.assertEqual(mounted, {"restore": own, "node-4": {"keys.toml"}})
+        for site in SITES:
+            definition = (self.folder / f"kubernetes/{site}/kustomization.yaml").read_text()
+            self.assertEqual("scripts/restore.key" in definition, site == "west")
 
     def test_an_upgrade_restarts_nothing_and_uninstalling_keeps_the_data(self):
         rendered = [resource for site in SITES for resource in self.render(site).values()]

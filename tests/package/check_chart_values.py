@@ -57,6 +57,7 @@ NEEDED = {
     *(f"portal.{key}" for key in ("enabled", "url", "frontEnd", "backEnd")),
     *(f"jobs.{job}{key}" for job in ("drill", "backup", "archive") for key in ("", ".enabled", ".schedule")),
     *("jobs.drill.storage", "jobs.backup.storage", "jobs.archive.storage"),
+    *("jobs.restore.enabled", "jobs.restore.schedule"),
 }
 
 

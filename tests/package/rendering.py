@@ -61,7 +61,7 @@ class ChartCase(unittest.TestCase):
         cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
         done = run(
             f"{os.environ['TIDEMARK_BIN']} init --dir {cls.folder} --kubernetes --witness automatic "
-            "--portal-url https://login.example.com --scripts drill,backup,archive"
+            "--portal-url https://login.example.com --scripts drill,backup,archive,restore"
         )
         assert done.returncode == 0, done.stderr
 

@@ -185,6 +185,16 @@ jobs:
     extraVolumes: []
     extraVolumeMounts: []
     extraEnv: []
+  # The restore drill reads a node's key file, so it runs only at a centre. Name the store in
+  # TIDEMARK_BACKUP_TO, and the audit records in TIDEMARK_DRILL_FLAGS: docs/runbooks/restore-drill.md
+  restore:
+    enabled: false
+    schedule: "15 4 * * 0"
+    storage: 20Gi
+    existingClaim: ""
+    extraVolumes: []
+    extraVolumeMounts: []
+    extraEnv: []
 
 # Resources for the Prometheus Operator, in each centre.
 monitoring:

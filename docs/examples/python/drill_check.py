@@ -109,6 +109,9 @@ def target(nodes: list[str]) -> str:
 
 def connect(user: Settings, is_shadow_branch: bool) -> grpc.Channel:
     cert, key = (user.shadow_cert, user.shadow_key) if is_shadow_branch else (user.cert, user.key)
+    # A restore drill's copy trusts only its own certificates.
+    cert = os.environ.get("TIDEMARK_DRILL_FRONT_CERT", cert)
+    key = os.environ.get("TIDEMARK_DRILL_FRONT_KEY", key)
     ca = Path(os.environ["TIDEMARK_DRILL_CA"]).read_bytes()
     tls = grpc.ssl_channel_credentials(ca, (FOLDER / key).read_bytes(), (FOLDER / cert).read_bytes())
     config = json.loads((FOLDER / "proto/service-config.json").read_text())

@@ -277,6 +277,28 @@ def neglected_routines(site: Site, prometheus: Prometheus) -> None:
     prometheus.clears("BackupOld", "DrillOverdue")
 
 
+@case("RestoreDrillOverdue")
+def restore_is_never_tested(site: Site, prometheus: Prometheus) -> None:
+    site.restart_at(site.ahead_s + 2 * HOUR)
+    site.await_ready(*NODES)
+    site.set_policy("restore_drill_interval_ms", 1_000 * HOUR)
+    prometheus.fires("RestoreDrillOverdue")
+    site.approve("canary enable --reason=test --ok-if-done")
+    site.cli("certificate issue script/restore --dir=cluster")
+    site.approve("caller register cluster/scripts/restore.pem --limited --reason=test")
+    end = datetime.fromtimestamp(time.time() + site.ahead_s + 300 * DAY, UTC).date()
+    site.approve(f"script grant restore --act=canary --until={end} --reason=test")
+    # The first run sets the canary up.
+    for _ in range(2):
+        site.back_up()
+        site.cli(
+            "drill start --kind=restore --store=backup --keys=cluster/nodes/1/keys.toml "
+            f"--unwrap-with=hook:{site.folder}/key-hook --profile=cluster/scripts/restore.profile.toml"
+        )
+    prometheus.clears("RestoreDrillOverdue")
+    site.set_policy("restore_drill_interval_ms", 1_000 * 700 * DAY)
+
+
 @case("LineClockAhead")
 def corrected_clocks(site: Site, prometheus: Prometheus) -> None:
     right = site.ahead_s

@@ -1,5 +1,6 @@
 """Scenes in which accounts are saved to a file, or come from one."""
 
+import json
 import shutil
 from pathlib import Path
 
@@ -61,4 +62,29 @@ def realm_moves_in(site: Site, follow: Follow) -> None:
     (site.folder / "export").mkdir()
     shutil.copy(REALM, site.folder / "export/firm-realm.json")
     follow("Steps")
+    follow("Verify")
+
+
+@scene("restore-drill", at="2030-06-09 04:15")
+def backup_is_rehearsed(site: Site, follow: Follow) -> None:
+    create_cluster(site, nodes=1)
+    site.approve("canary enable --reason drills")
+    register_script(site, "restore")
+    site.shell("mkdir backups && cp cluster/nodes/1/keys.toml .")
+    follow("Grant it, once a year")
+
+    def run_jobs(suspend: bool) -> None:
+        """Stores a backup under the name that the job would give it, and exports the trail."""
+        cluster = json.loads(site.cli("status --output json"))["cluster"]
+        name = f"tidemark-{cluster[:8]}-20300609T04150{int(suspend)}.000Z.backup"
+        site.cli(f"backup take --out backups/{name} --reason hourly")
+        if suspend:
+            site.cli("account suspend ADA --reason 'has left'")
+        site.shell("rm -f latest.audit")
+        site.cli("audit export latest.audit")
+
+    run_jobs(suspend=False)
+    follow("The first run")
+    run_jobs(suspend=True)
+    follow("Run it")
     follow("Verify")

@@ -47,6 +47,18 @@
 {{- if and $archive.enabled (not (or $archive.storage $archive.existingClaim (toJson $archive.extraEnv | contains "\"TIDEMARK_ARCHIVE_STORE\""))) }}
 {{- fail "jobs.archive.existingClaim: an archive is the only copy of its records, so name a claim on replicated storage, or set jobs.archive.storage, or a remote store in jobs.archive.extraEnv" }}
 {{- end }}
+{{- $restore := .Values.jobs.restore | default dict }}
+{{- if $restore.enabled }}
+{{- if not .Values.nodes }}
+{{- fail "jobs.restore.enabled: a restore drill reads the cluster's keys, which must never be at the witness's site; enable it at a centre" }}
+{{- end }}
+{{- if not (or $restore.storage $restore.existingClaim) }}
+{{- fail "jobs.restore.storage: give a size, or name an existingClaim" }}
+{{- end }}
+{{- if not (toJson $restore.extraEnv | contains "\"TIDEMARK_BACKUP_TO\"") }}
+{{- fail "jobs.restore.extraEnv: name the backup store in TIDEMARK_BACKUP_TO" }}
+{{- end }}
+{{- end }}
 {{- range $name := list "backup" "drill" }}
 {{- $job := get $.Values.jobs $name }}
 {{- if not (or $job.storage $job.existingClaim) }}

@@ -20,6 +20,11 @@ containers:
     {{- else if eq $name "archive" }}
     {{- $_ := set $env "TIDEMARK_ARCHIVE_TO" (ternary "" $folder (empty $hasVolume)) }}
     command: [/usr/share/tidemark/audit/archive]
+    {{- else if eq $name "restore" }}
+    command:
+      - /bin/sh
+      - -c
+      - exec tidemark drill start --kind restore --require-canary --dir . --keys /etc/tidemark/keys/keys.toml $TIDEMARK_DRILL_FLAGS
     {{- else }}
     command:
       - /bin/sh
@@ -40,6 +45,9 @@ containers:
     volumeMounts:
       - {name: config, mountPath: /etc/tidemark/{{ $name }}, readOnly: true}
       - {name: tmp, mountPath: /tmp}
+      {{- if eq $name "restore" }}
+      - {name: keys, mountPath: /etc/tidemark/keys, readOnly: true}
+      {{- end }}
       {{- if $hasVolume }}
       - {name: data, mountPath: {{ $folder }}}
       {{- end }}
@@ -52,6 +60,15 @@ volumes:
   {{- $files = append $files (printf "scripts/%s.%s" $name .) }}
   {{- end }}
   {{- include "tidemark.volumes" (list $root $name $files) | nindent 2 }}
+  {{- if eq $name "restore" }}
+  # Only the key file of a node's Secret, which follows each key rotation.
+  - name: keys
+    secret:
+      secretName: node-{{ (first $root.Values.nodes).id }}
+      # 0440
+      defaultMode: 288
+      items: [{key: keys.toml, path: keys.toml}]
+  {{- end }}
   {{- if $hasVolume }}
   - name: data
     persistentVolumeClaim: {claimName: {{ $job.existingClaim | default $name | quote }}}
@@ -67,8 +84,8 @@ volumes:
 metadata: {{ omit $metadata "name" | toJson }}
 {{- end }}
 
-{{- range $name, $seconds := dict "drill" 3600 "backup" 3300 "archive" 43200 }}
-{{- $job := get $.Values.jobs $name }}
+{{- range $name, $seconds := dict "drill" 3600 "backup" 3300 "archive" 43200 "restore" 14400 }}
+{{- $job := get $.Values.jobs $name | default dict }}
 {{- if and (include "tidemark.isEnabled" $) $job.enabled }}
 {{- $settings := include "tidemark.settings" (list $ "jobs" $name) | fromJson }}
 {{- if and $job.storage (not $job.existingClaim) }}

@@ -1,7 +1,7 @@
 {{- /* A pod that holds a job's volume for half an hour, so that `kubectl exec` can copy files out.
        It has no key. Its CronJob never runs: it is the template for `kubectl create job --from`. */}}
-{{- range $name := list "drill" "backup" "archive" }}
-{{- $job := get $.Values.jobs $name }}
+{{- range $name := list "drill" "backup" "archive" "restore" }}
+{{- $job := get $.Values.jobs $name | default dict }}
 {{- if and (include "tidemark.isEnabled" $) $job.enabled (or $job.storage $job.existingClaim) }}
 {{- $settings := include "tidemark.settings" (list $ "jobs" $name) | fromJson }}
 ---

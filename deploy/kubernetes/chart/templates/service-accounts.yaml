@@ -1,7 +1,7 @@
 {{- /* The service accounts that the values ask for. The chart gives them no rights. */}}
 {{- if include "tidemark.isEnabled" . }}
 {{- $accounts := dict }}
-{{- range $path := list "" "node" "witness" "portal" "balancer" "jobs" "jobs.drill" "jobs.backup" "jobs.archive" }}
+{{- range $path := list "" "node" "witness" "portal" "balancer" "jobs" "jobs.drill" "jobs.backup" "jobs.archive" "jobs.restore" }}
 {{- $account := (include "tidemark.settings" (prepend (splitList "." $path | compact) $) | fromJson).serviceAccount }}
 {{- if ($account).create }}
 {{- $_ := set $accounts $account.name (merge (get $accounts $account.name | default dict) ($account.annotations | default dict)) }}

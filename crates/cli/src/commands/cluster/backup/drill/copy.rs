@@ -220,8 +220,13 @@ async fn call(arguments: &[OsString], limit: Duration) -> Result<(), Failure> {
     let name =
         Vec::from_iter(arguments.iter().take(2).map(|word| word.to_string_lossy())).join(" ");
     let mut command = tokio::process::Command::new(&binary);
-    // The environment names production's profile.
-    command.args(arguments).env_clear().stdin(Stdio::null());
+    command.args(arguments).stdin(Stdio::null());
+    // These variables are meant for production, such as its profile.
+    for (name, _) in std::env::vars_os() {
+        if name.as_encoded_bytes().starts_with(b"TIDEMARK_") {
+            command.env_remove(name);
+        }
+    }
     let ended = tokio::time::timeout(limit, command.kill_on_drop(true).output()).await;
     let ended =
         ended.map_err(|_| Failure::pre_check(format!("tidemark {name} did not end in time")))?;
