@@ -23,6 +23,7 @@ const CHUNK_BYTES: u64 = 256 << 10;
 /// A file's first record is looked for in steps of this size.
 const PEEK_BYTES: u64 = 4 << 10;
 const WARNINGS_MAX: usize = 20;
+const COMPRESSED: [&str; 4] = [".gz", ".bz2", ".xz", ".zst"];
 
 /// The files that a command can use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -246,6 +247,13 @@ impl TrailFiles {
                     );
                 }
                 last_copies.insert(first, last);
+            } else if kinds != FileKinds::Archives && COMPRESSED.iter().any(|it| name.ends_with(it))
+            {
+                // Rotation compresses old files. If one is needed, the hash chain shows the hole.
+                self.ignore(
+                    &path,
+                    "it is compressed; unpack it if its records are needed",
+                );
             } else if kinds != FileKinds::Archives && !name.starts_with('.') {
                 let is_feed = kinds == FileKinds::ExportsAndFeeds && name.contains(".jsonl");
                 self.add_entry(&path, is_feed || name.ends_with(".audit"))?;

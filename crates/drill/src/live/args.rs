@@ -5,6 +5,7 @@
     reason = "clap prints the doc comment of a flattened field as help"
 )]
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -104,14 +105,15 @@ pub struct Start {
 }
 
 // A key source is parsed later, because clap would quote an invalid one, and it may hold a PIN.
+// The store is no `PathBuf`, because clap would then refuse an empty variable in every kind of drill.
 #[derive(Debug, Clone, Args)]
 pub struct RestoreSources {
     /// restore: the backup job's folder or remote, or one backup file.
     #[arg(long, value_name = "PLACE", env = "TIDEMARK_BACKUP_TO")]
-    pub store: Option<PathBuf>,
+    pub store: Option<OsString>,
     /// restore: the backup job's store program, if the store is not a folder.
     #[arg(long, value_name = "PROGRAM", env = "TIDEMARK_BACKUP_STORE")]
-    pub store_program: Option<PathBuf>,
+    pub store_program: Option<OsString>,
     /// restore: the cluster's key file.
     #[arg(long, value_name = "FILE", required_if_eq("kind", "restore"))]
     pub keys: Option<PathBuf>,

@@ -23,7 +23,7 @@ pub const CHECK_STAGE: &str = "Run the institution's check";
 /// A claim that every restore drill must make.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreClaim {
-    /// The backup and the audit records are authentic and whole.
+    /// The backup is authentic, and the audit records continue its hash chain.
     Inputs,
     /// The copy's accounts have the backup's digest.
     Digest,
@@ -58,7 +58,9 @@ impl RestoreClaim {
 
     fn what(self) -> &'static str {
         match self {
-            Self::Inputs => "The backup and the audit records are unaltered",
+            Self::Inputs => {
+                "The backup is authentic, and the audit records continue its hash chain"
+            }
             Self::Digest => "The restored accounts have the backup's digest",
             Self::Holds => "Access that was removed after the backup is on hold",
             Self::Login => "A canary logged in with the credentials that it had in the backup",

@@ -48,6 +48,7 @@ const PAGES: &[(&str, &str)] = pages![
     "runbooks/reinstate.md",
     "runbooks/release.md",
     "runbooks/restore.md",
+    "runbooks/restore-drill.md",
     "runbooks/rotate-ca.md",
     "runbooks/shadow-drill.md",
     "runbooks/switchover.md",

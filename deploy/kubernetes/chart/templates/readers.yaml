@@ -1,5 +1,5 @@
 {{- /* A pod that holds a job's volume for half an hour, so that `kubectl exec` can copy files out.
-       It has no key. Its CronJob never runs: it is the template for `kubectl create job --from`. */}}
+       It mounts no Secret. Its CronJob never runs: it is the template for `kubectl create job --from`. */}}
 {{- range $name := list "drill" "backup" "archive" "restore" }}
 {{- $job := get $.Values.jobs $name | default dict }}
 {{- if and (include "tidemark.isEnabled" $) $job.enabled (or $job.storage $job.existingClaim) }}

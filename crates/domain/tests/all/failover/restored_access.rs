@@ -13,6 +13,8 @@ use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::rules::{V6, V7};
 use domain::audit::Kind;
 use domain::auth::portal::Portal;
+use domain::directory::account::{Class, Imported};
+use domain::directory::participant::ParticipantChange;
 use domain::drill::restore::RestoreCheck;
 use domain::removal::{self, ItemCollector, MustRepeat, key, ledger};
 use domain::sso::signing_key::{self, SigningKey};
@@ -284,12 +286,14 @@ fn restore_drill_finds_a_removal_that_is_not_held_and_an_account_that_differs() 
 }
 
 #[test]
-fn restore_drill_does_not_count_a_removal_of_access_that_the_backup_lacks() {
+fn restore_drill_does_not_count_a_removal_that_could_not_fail() {
     let mut world = World::in_session_1();
     let (_, items) = back_up(&mut world, |old| {
         old.suspend(&operator("ann"), None, "AU1");
+        // The copy has operators of its own.
+        old.done(&operator("ann"), retire_caller(operator_holder("dan")));
     });
-    assert_eq!(items.len(), 1);
+    assert_eq!(items.len(), 2);
     world.suspend(&operator("ann"), None, "AU1");
     let check = RestoreCheck::new(&world.state, items);
     assert!(check.holds(&world.state).is_empty());
@@ -308,6 +312,36 @@ fn restore_drill_allows_for_a_change_request_that_has_expired_since_the_backup()
         backup.digests.account,
     );
     world.now = world.now.plus(500 * 24 * HOUR);
+    restore_from(&mut world, backup, Vec::new());
+    assert_ne!(world.state.digests().account, digest);
+    assert_eq!(check.account_digest(&world.state), digest);
+}
+
+#[test]
+fn restore_drill_allows_for_a_deleted_firm_that_is_half_erased() {
+    let mut world = World::in_session_1();
+    let firm = world.state.account(&id("AU1")).unwrap().participant.clone();
+    let people = (0..300).map(|number| Imported {
+        id: id(&format!("MANY{number}")),
+        participant: firm.clone(),
+        class: Class::User,
+        title: "Somebody".to_owned(),
+        email: None,
+        card: None,
+        roles: Default::default(),
+        leaves_on: None,
+        transfer: None,
+        key: None,
+    });
+    world.import(&[], &Vec::from_iter(people));
+    for who in ["ann", "ben"] {
+        world.approve_firm_change(who, firm.as_str(), ParticipantChange::Delete);
+    }
+    let backup = take_backup(&mut world);
+    let (check, digest) = (
+        RestoreCheck::new(&world.state, Vec::new()),
+        backup.digests.account,
+    );
     restore_from(&mut world, backup, Vec::new());
     assert_ne!(world.state.digests().account, digest);
     assert_eq!(check.account_digest(&world.state), digest);

@@ -31,7 +31,10 @@ pub(super) fn check(after: &State, row: &Row) {
             Kind::SessionWithdrawn | Kind::WindowReleased | Kind::OutageRecorded
         ) || row.class == Some(domain::directory::account::Class::Machine)
             || step.is_some_and(|step| step.both_served.is_some())
-            || matches!(row.facts.as_deref(), Some(Facts::Unused { .. }))
+            || matches!(
+                row.facts.as_deref(),
+                Some(Facts::Unused { .. } | Facts::RestoreDrill { .. })
+            )
         {
             return;
         }

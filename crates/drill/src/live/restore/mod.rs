@@ -8,6 +8,7 @@ mod finish;
 mod store;
 mod submit;
 
+use std::ffi::OsString;
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -342,6 +343,11 @@ impl<'a> RestoreRun<'a> {
         self.facts.signed_until = Some(until).filter(|_| backup.is_some_and(|it| it.at < until));
     }
 
+    /// Leaves the login untested, for this reason.
+    pub fn without_canary(&mut self, why: &str) {
+        self.canary = Err(why.to_owned());
+    }
+
     /// Logs the canary in at the copy, which `copy` reaches as a script with a grant for canaries.
     ///
     /// # Errors
@@ -422,8 +428,8 @@ fn validate(flags: &Start) -> Result<BackupStore, Failure> {
     if let Some((flag, _)) = others.iter().find(|(_, is_given)| *is_given) {
         return Err(Failure::usage(format!("a restore drill takes no {flag}")));
     }
-    // A settings file may define a variable without a value.
-    let given = |path: &Option<PathBuf>| path.clone().filter(|it| !it.as_os_str().is_empty());
+    let given =
+        |text: &Option<OsString>| text.as_ref().filter(|it| !it.is_empty()).map(PathBuf::from);
     let place = given(&flags.restore.store).ok_or_else(|| {
         Failure::usage("a restore drill needs the backup store")
             .next("pass --store, or set TIDEMARK_BACKUP_TO as for the backup job")

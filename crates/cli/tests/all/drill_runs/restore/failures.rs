@@ -6,8 +6,8 @@ use super::{
     INCOMPLETE, back_up, expect_drill, export_trail, latest_report, production, result_of, verdicts,
 };
 use crate::cluster::Cluster;
-use crate::exit::{LOSS, MISMATCH, USAGE};
-use crate::failover::loss::harness::change;
+use crate::exit::{DONE, LOSS, MISMATCH, USAGE};
+use crate::failover::loss::harness::{approve_twice, change};
 
 #[track_caller]
 fn expect_failure(cluster: &Cluster, flags: &str, code: i32, stage: &str, cause: &str) {
@@ -112,4 +112,31 @@ fn missing_stale_or_altered_inputs_and_wrong_keys_fail_at_their_stage() {
         &["takes no --close-after"],
     );
     assert_eq!(verdicts(&cluster).len(), 9);
+}
+
+#[test]
+fn disabled_canaries_compressed_feeds_and_empty_settings_do_not_fail_a_good_restore() {
+    let cluster = production();
+    expect_drill(&cluster, "", INCOMPLETE, &["it is now set up"]);
+    back_up(&cluster);
+    change(&cluster, "canary disable");
+    approve_twice(&cluster, "canary enable");
+    export_trail(&cluster);
+    fs::create_dir(cluster.path("trail")).unwrap();
+    fs::rename(
+        cluster.path("trail.audit"),
+        cluster.path("trail/latest.audit"),
+    )
+    .unwrap();
+    fs::write(cluster.path("trail/audit.jsonl.2.gz"), [0x1f, 0x8b, 8, 0]).unwrap();
+    let wanted = [
+        "not tested  Restore drill",
+        "disabled after the backup",
+        "it is compressed",
+    ];
+    expect_drill(&cluster, "--audit trail --store-program=", DONE, &wanted);
+    assert_eq!(
+        result_of(&latest_report(&cluster), "restore-holds"),
+        "NOT_TESTED"
+    );
 }

@@ -50,7 +50,7 @@ fn check_gets_a_copy_that_is_open_outside_business_hours_and_refuses_to_sign() {
         code_and_text(&tidemark(&words(&command)))
     };
     let (_, sessions) = on_copy("session list");
-    assert!(sessions.contains("open-2023-06-10"), "{sessions}");
+    assert!(sessions.contains("never   open"), "{sessions}");
     let out = cluster.path("signed");
     for command in ["audit export", "backup take --reason test --out"] {
         let (code, output) = on_copy(&format!("{command} {}", out.display()));

@@ -4,7 +4,9 @@ mod copy;
 
 use std::path::Path;
 
+use domain::ParticipantId;
 use domain::drill::restore::RestoreCheck;
+use domain::removal::{AccessTarget, hold};
 use drill::live::Start;
 use drill::live::restore::{RestoreRun, write_junit_without_run};
 use evidence::restore::RestoreClaim;
@@ -83,6 +85,14 @@ async fn stages(
     );
     let served = async {
         compare(run, nodes, &restored.check, &restored.account_digest, flags).await;
+        let canaries = AccessTarget::Participant(ParticipantId::canary());
+        if nodes
+            .states()
+            .iter()
+            .any(|it| hold::blocks_all(it, &canaries))
+        {
+            run.without_canary("canaries were disabled after the backup, so they are on hold");
+        }
         run.begin("Admit the runner").await;
         let script = Box::pin(copy.admit_script(nodes, flags.settle)).await?;
         run.end(Verdict::Pass, "throwaway operators granted it the canary");
@@ -150,7 +160,7 @@ async fn restore(flags: &Start, run: &mut RestoreRun<'_>) -> Result<RestoredCopy
         run.prove(
             RestoreClaim::Inputs,
             Verdict::Pass,
-            "the records continue the backup's hash chain",
+            "only an export has signatures; the notes name any skipped part",
             &[],
         );
         let signed = local_time::format(later.covered_until.max(opened.backup.clock));
@@ -202,7 +212,7 @@ async fn compare(
         }
         (0, _) => (
             Verdict::NotTested,
-            "none of the backup's access was removed since".to_owned(),
+            "no access was removed that the backup would bring back".to_owned(),
         ),
         (checked, 0) => (Verdict::Pass, format!("removals checked: {checked}")),
         (checked, failed) => {
