@@ -1,10 +1,14 @@
-//! Reads people from a table: tidemark's own, or an export of Active Directory or Entra.
+//! Reads people from a table: tidemark's own, or another system's export.
 
 use credential::otp::app::{App, AppError};
 use credential::secret::{Malformed, Seed};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use domain::ParticipantId;
 use domain::sso::subject::SubjectId;
+use people_table::{
+    NAME_STAND_INS, STATUS_COLUMNS, STATUS_COUNT, StatusCells, StatusReader, flag, parse_flag,
+    partner,
+};
 use proto::account::v1::AccountClass;
 use proto::admin::v1::AccountRow;
 use uuid::Uuid;
@@ -15,16 +19,15 @@ use super::role_mapping::RoleMapping;
 use super::spreadsheet::{
     Column, Layout, Mapping, Note, OpenFile, ReadError, ReadErrorKind, Record, Source, read_file,
 };
-use super::status::{self, StatusCells, flag, parse_flag};
-use super::survey::TableSurvey;
+use super::survey::{TableSurvey, review_warnings};
 use super::{CLASS, ID, PARTICIPANT, column, parse_id, parse_roles};
 
-const COLUMNS: usize = 14 + status::COUNT;
+const COLUMNS: usize = 16 + STATUS_COUNT;
 /// The data that only Keycloak's export has.
 const KEYCLOAK_ONLY: [&str; 2] = ["passkeys", "second_login_name"];
 
 /// The columns that describe the person. The status columns follow them.
-const PERSON: [Column; COLUMNS - status::COUNT] = [
+const PERSON: [Column; COLUMNS - STATUS_COUNT] = [
     PARTICIPANT,
     ID,
     CLASS,
@@ -39,10 +42,12 @@ const PERSON: [Column; COLUMNS - status::COUNT] = [
     column("totp_secret", &[], false),
     flag("email_verified", &[]),
     column("display_name", &[], false),
+    column("first_name", &[], false),
+    column("last_name", &[], false),
 ];
 
 pub(super) fn accounts_layout() -> Layout<COLUMNS> {
-    let mut columns = PERSON.into_iter().chain(status::COLUMNS);
+    let mut columns = PERSON.into_iter().chain(STATUS_COLUMNS);
     Layout {
         name: "accounts",
         sheet_flag: "--sheet",
@@ -56,6 +61,8 @@ pub(super) fn accounts_layout() -> Layout<COLUMNS> {
             "totp_secret",
             "email_verified",
             "display_name",
+            "first_name",
+            "last_name",
             "status",
             "enabled",
             "disabled",
@@ -78,20 +85,10 @@ pub(super) fn accounts_layout() -> Layout<COLUMNS> {
             "leaving_date",
         ],
         mappings: Vec::new(),
+        stand_ins: &NAME_STAND_INS,
+        watches: people_table::may_be_status,
     }
 }
-
-/// The headers of Active Directory and Entra. One export can have several for one column.
-const FALLBACKS: [(&str, &str); 8] = [
-    ("id", "sAMAccountName"),
-    ("name", "displayName"),
-    ("email", "mail"),
-    ("login_name", "userPrincipalName"),
-    ("sub", "objectGUID"),
-    ("sub", "objectId"),
-    ("lockout_time", "AccountLockoutTime"),
-    ("distinguished_name", "DN"),
-];
 
 /// The operator's choices for another system's export.
 #[derive(Debug, Clone, Default)]
@@ -102,6 +99,10 @@ pub struct AccountOptions {
     pub columns: Vec<Mapping>,
     /// The RP ID of passkeys for which the realm has none.
     pub passkey_rp_id: Option<String>,
+    /// Whether to leave passkeys out, if the file turns out to be Keycloak's.
+    pub drops_passkeys: bool,
+    /// The realm to read, if Keycloak's export has several.
+    pub realm: Option<String>,
     /// The application that takes the realm's own roles.
     pub realm_roles: Option<String>,
     /// Keycloak's roles that are renamed or dropped.
@@ -125,12 +126,9 @@ impl AccountOptions {
                 .header(column.name)
                 .map_or(column.required && !has_default, |header| !header.is_empty());
         }
-        let fallbacks = FALLBACKS.into_iter().map(|(column, header)| Mapping {
-            column,
-            header: header.to_owned(),
-            is_fallback: true,
-            shares_with: partner(column),
-        });
+        // Headers such as `User` and `Login` may mean anything in a table that names its firms.
+        let providers = people_table::provider_fallbacks().filter(|_| self.participant.is_some());
+        let fallbacks = people_table::directory_fallbacks().chain(providers);
         // The display name wins only in another system's export, and only if no name is mapped.
         if self.participant.is_none() || self.header("name").is_some() {
             layout.mappings.push(Mapping {
@@ -147,16 +145,6 @@ impl AccountOptions {
         layout.mappings.extend(self.columns.iter().cloned());
         layout.mappings.extend(fallbacks);
         layout
-    }
-}
-
-/// One header can hold both the login name and the address, or both kinds of name.
-fn partner(column: &str) -> Option<&'static str> {
-    match column {
-        "login_name" => Some("email"),
-        "email" => Some("login_name"),
-        "name" => Some("display_name"),
-        _ => None,
     }
 }
 
@@ -196,6 +184,7 @@ pub(super) fn read(
     people: &mut People<'_>,
 ) -> Result<Vec<Note>, ReadError> {
     if options.passkey_rp_id.is_some()
+        || options.realm.is_some()
         || options.realm_roles.is_some()
         || !options.role_mappings.is_empty()
         || KEYCLOAK_ONLY
@@ -203,45 +192,43 @@ pub(super) fn read(
             .any(|name| options.header(name).is_some())
     {
         return Err(ReadError::new(
-            "this is a table, which has no passkeys, second login names or roles of Keycloak",
+            "this is a table, which has no realm, passkeys, second login names or roles of Keycloak",
             "remove the flags for Keycloak's export",
         ));
     }
-    let mut survey = TableSurvey::default();
+    let (layout, mut survey) = (options.layout(), TableSurvey::default());
+    let mut statuses = StatusReader::new(options.columns.iter().map(|one| one.column).collect());
     let read = read_file(
         file,
         source.encoding,
         source.sheet,
-        &options.layout(),
-        &mut |record| {
+        &layout,
+        &mut |mut record| {
+            people_table::remove_apostrophes(&mut record, &layout);
             check_card_columns(&record)?;
-            let [
-                _,
-                _,
-                _,
-                name,
-                _,
-                _,
-                _,
-                _,
-                _,
-                _,
-                _,
-                _,
-                _,
-                display_name,
-                status @ ..,
-            ] = &record.values;
-            survey.add_row(name.as_deref(), display_name.as_deref(), status);
-            let person = read_person(record, options);
+            let value = |name: &str| {
+                let position = PERSON.iter().position(|column| column.name == name)?;
+                record.values.get(position)?.as_deref()
+            };
+            let names = ["name", "display_name"].map(|name| value(name).map(str::to_owned));
+            let watched = std::mem::take(&mut record.watched);
+            let (mut person, cells) = read_person(record, options);
             if !people.leave_out(&person) {
+                if !person.is_unreadable {
+                    let [name, display_name] = names.each_ref().map(Option::as_deref);
+                    survey.add_row(name, display_name);
+                    person.set_status(statuses.read(person.row.line, &cells, &watched));
+                }
                 people.add(person);
             }
             Ok(())
         },
     );
     let read = read.map(|notes| {
-        people.warn(survey.warnings(&notes, options.participant.is_some()));
+        let review = statuses.review();
+        people.report_unknown(&review.unknown);
+        people.warn(survey.warnings(&statuses, &notes, options.participant.is_some()));
+        people.warn(review_warnings(&review));
         survey.select_notes(notes)
     });
     read.map_err(|mut error| {
@@ -294,8 +281,10 @@ fn decode_hex(column: &str, cell: &mut String) -> Result<(), String> {
 
 /// Decodes the columns that a directory fills, and returns the first problem.
 fn decode_row(values: &mut [Option<String>; COLUMNS]) -> Option<String> {
-    const DECODED: [&str; 7] = [
+    const DECODED: [&str; 9] = [
         "id",
+        "first_name",
+        "last_name",
         "name",
         "display_name",
         "email",
@@ -304,7 +293,7 @@ fn decode_row(values: &mut [Option<String>; COLUMNS]) -> Option<String> {
         "distinguished_name",
     ];
     let mut problem = None;
-    for (column, cell) in PERSON.iter().chain(&status::COLUMNS).zip(values) {
+    for (column, cell) in PERSON.iter().chain(&STATUS_COLUMNS).zip(values) {
         if let Some(cell) = cell
             && DECODED.contains(&column.name)
         {
@@ -314,7 +303,7 @@ fn decode_row(values: &mut [Option<String>; COLUMNS]) -> Option<String> {
     problem
 }
 
-fn read_person(mut record: Record<COLUMNS>, options: &AccountOptions) -> Person {
+fn read_person(mut record: Record<COLUMNS>, options: &AccountOptions) -> (Person, StatusCells) {
     let undecoded = decode_row(&mut record.values);
     let [
         participant,
@@ -331,6 +320,8 @@ fn read_person(mut record: Record<COLUMNS>, options: &AccountOptions) -> Person 
         totp,
         verified,
         display_name,
+        first_name,
+        last_name,
         status @ ..,
     ] = record.values;
     let status = StatusCells(status);
@@ -344,6 +335,7 @@ fn read_person(mut record: Record<COLUMNS>, options: &AccountOptions) -> Person 
             .take_if(|id| SubjectId::parse(&id.to_ascii_lowercase()).is_some())
             .filter(|_| options.header("sub").is_none());
     }
+    let (has_id, email) = (id.is_some(), email.unwrap_or_default());
     let mut person = Person {
         is_unreadable: record.problem.is_some() || undecoded.is_some(),
         other_object: status.other_object().filter(|_| record.problem.is_none()),
@@ -362,11 +354,8 @@ fn read_person(mut record: Record<COLUMNS>, options: &AccountOptions) -> Person 
                 .or_else(|| options.participant.clone())
                 .unwrap_or_default(),
             user_id: id.unwrap_or_default(),
-            title: display_name
-                .filter(|text| !text.is_empty())
-                .or(name)
-                .unwrap_or_default(),
-            email: email.unwrap_or_default(),
+            title: people_table::whole_name([display_name, name, first_name, last_name], &email),
+            email,
             login_name: login_name.unwrap_or_default(),
             sub: sub.unwrap_or_default(),
             password_hash: password.unwrap_or_default(),
@@ -376,8 +365,11 @@ fn read_person(mut record: Record<COLUMNS>, options: &AccountOptions) -> Person 
         },
         ..Person::default()
     };
+    if person.is_foreign {
+        choose_login_name(&mut person, has_id, options);
+    }
     if person.is_unreadable {
-        return person;
+        return (person, status);
     }
     let Person { row, problems, .. } = &mut person;
     let class = class.as_deref().unwrap_or("user");
@@ -406,9 +398,29 @@ fn read_person(mut record: Record<COLUMNS>, options: &AccountOptions) -> Person 
         None => problems.push("email_verified: must be true or false".to_owned()),
     }
     person.offer_address_as_name();
-    status.apply_to(&mut person);
     read_apps(&mut person, &totp.unwrap_or_default());
-    person
+    (person, status)
+}
+
+/// People of Auth0 and Google Workspace log in with their address, and have no id that they know.
+fn choose_login_name(person: &mut Person, has_id: bool, options: &AccountOptions) {
+    let row = &mut person.row;
+    people_table::clear_login_as_address(&mut row.email, &row.login_name);
+    let is_provider_id =
+        people_table::is_provider_id(&row.user_id) && options.header("id").is_none();
+    if row.login_name.is_empty() {
+        if (!has_id || is_provider_id) && options.header("login_name").is_none() {
+            row.login_name.clone_from(&row.email);
+        }
+    } else if is_provider_id && !row.email.eq_ignore_ascii_case(&row.login_name) {
+        row.second_login_name.clone_from(&row.email);
+    }
+    if is_provider_id && !row.login_name.is_empty() {
+        person.source_id = std::mem::take(&mut row.user_id);
+        if row.sub.is_empty() {
+            person.drops("the sub, which is no UUID; applications must link the account again");
+        }
+    }
 }
 
 fn read_apps(person: &mut Person, cell: &str) {

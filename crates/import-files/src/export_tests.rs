@@ -150,7 +150,10 @@ fn unusable_export_is_refused_with_its_cause_and_without_its_values() {
             "realm is disabled",
         ),
         (realm().to_string(), "does not name their host"),
-        (format!("[{}]", realm()), "not one Keycloak realm"),
+        (
+            r#"[{"username":"ann"}]"#.to_owned(),
+            "not of Keycloak's realms",
+        ),
         (r#"{"realm":"firm"}"#.to_owned(), "has no people"),
         (
             r#"{"users":[{"groups":["/a"]}]}"#.to_owned(),

@@ -4,13 +4,11 @@
 //! exist already, are left to a node.
 
 mod columns;
-mod expiry;
 mod keycloak;
 mod people;
 mod person;
 mod role_mapping;
 pub mod spreadsheet;
-mod status;
 mod summary;
 mod survey;
 
@@ -20,14 +18,14 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use domain::directory::account::login_name::LoginName;
-use domain::schedule::calendar::Zone;
+use domain::schedule::calendar::{Day, Zone};
 use domain::sso::role::Role;
 use domain::{ParticipantId, UnixMs};
+use people_table::{Expiry, column, is_scientific_notation};
 use proto::admin::v1::{AccountRow, ParticipantRow};
 
 use crate::spreadsheet::{Column, Layout, Note, NoteKind, ReadError, Source};
 pub use columns::{AccountOptions, parse_mapping};
-use expiry::Expiry;
 use people::People;
 pub use person::{Finding, FindingKind, derived_id};
 pub use role_mapping::RoleMapping;
@@ -38,6 +36,8 @@ use toolkit::exit::Failure;
 mod directory_tests;
 #[cfg(test)]
 mod export_tests;
+#[cfg(test)]
+mod provider_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
@@ -53,15 +53,6 @@ const _: () = assert!(
 /// Most problems that are listed.
 pub const PROBLEMS_MAX: usize = 10_000;
 
-const fn column(name: &'static str, aliases: &'static [&'static str], required: bool) -> Column {
-    Column {
-        name,
-        aliases,
-        required,
-        keywords: &[],
-    }
-}
-
 const PARTICIPANT: Column = column("participant", &["participantid"], true);
 const ID: Column = column("id", &["userid"], true);
 const CLASS: Column = Column {
@@ -76,6 +67,8 @@ const PARTICIPANTS: Layout<2> = Layout {
     excluded_by: &[ID, CLASS],
     rare: &[],
     mappings: Vec::new(),
+    stand_ins: &[],
+    watches: |_| false,
 };
 
 const ROLES: Layout<2> = Layout {
@@ -88,6 +81,8 @@ const ROLES: Layout<2> = Layout {
     excluded_by: &[],
     rare: &[],
     mappings: Vec::new(),
+    stand_ins: &[],
+    watches: |_| false,
 };
 
 /// The rows of both files.
@@ -323,7 +318,11 @@ impl ImportFiles {
                 (columns::read(file, source, options, &mut people)?, None)
             }
             file => {
-                let report = keycloak::read(source.path, file, options, &mut people)?;
+                let mut options = options.clone();
+                if options.drops_passkeys {
+                    options.columns.extend(parse_mapping("passkeys="));
+                }
+                let report = keycloak::read(source.path, file, &options, &mut people)?;
                 (Vec::new(), Some(report))
             }
         };
@@ -393,7 +392,11 @@ impl ImportFiles {
             let about = pending.name;
             let (mut days, earlier_problems) = (Vec::new(), problems.len());
             for (column, expiry) in pending.expiries {
-                let day = expiry.last_day(zone);
+                let day = expiry.last_day(|at| {
+                    let at = UnixMs(u64::try_from(at.as_millisecond()).ok()?);
+                    zone.day_of(at).map(|day| day.0)
+                });
+                let day = day.map(Day);
                 let is_ambiguous = matches!(expiry, Expiry::Ambiguous(_));
                 if is_ambiguous && day >= today {
                     let text = format!(
@@ -502,9 +505,4 @@ where
         return Err(format!("{id} is there twice"));
     }
     Ok(id)
-}
-
-/// Whether the text is like `1.23457E+15`, as spreadsheets save a long number.
-fn is_scientific_notation(text: &str) -> bool {
-    text.contains('+') && text.replace(',', ".").parse::<f64>().is_ok() && !text.starts_with('+')
 }

@@ -5,8 +5,9 @@ use std::path::Path;
 
 use domain::Digest;
 use domain::directory::account::login_name::{self, LoginName};
+use people_table::{Cause, UNKNOWN_STATUS};
 
-use super::person::{AccountValidator, Finding, FindingKind, Person, printable};
+use super::person::{AccountValidator, Finding, FindingKind, Person, printable, without_secrets};
 use super::spreadsheet::ReadError;
 use super::{ImportFiles, PendingExpiry};
 
@@ -48,7 +49,7 @@ impl<'a> People<'a> {
     pub(super) fn leave_out(&mut self, person: &Person) -> bool {
         let row = &person.row;
         let mut reason = person.other_object.clone();
-        let names = [&row.login_name, &row.user_id, &row.sub];
+        let names = [&row.login_name, &row.user_id, &row.sub, &person.source_id];
         let has_exclusions = !self.excluded.is_empty();
         for name in names
             .iter()
@@ -68,15 +69,40 @@ impl<'a> People<'a> {
         self.left_out.insert(key(&row.login_name));
         self.claim(&row.login_name);
         self.claim_address(person);
+        self.list_as_left_out(person, text);
+        true
+    }
+
+    pub(super) fn list_as_left_out(&mut self, person: &Person, text: String) {
+        let line = person.row.line;
         self.files.findings.push(Finding {
             kind: FindingKind::LeftOut,
-            line: row.line,
-            about: person
-                .name()
-                .unwrap_or_else(|| format!("line {}", row.line)),
+            line,
+            about: person.name().unwrap_or_else(|| format!("line {line}")),
             text,
         });
-        true
+    }
+
+    /// Reports the statuses that turned out to be unknown after their rows were added.
+    pub(super) fn report_unknown(&mut self, unknown: &[(u32, Cause)]) {
+        let deferred = self.deferred.iter().map(|person| &person.row);
+        let rows = self.files.rows.accounts.iter().chain(deferred);
+        let names: BTreeMap<u32, String> = rows
+            .filter(|_| !unknown.is_empty())
+            .map(|row| {
+                (
+                    row.line,
+                    format!(" ({})", printable(self.files.name_of(row))),
+                )
+            })
+            .collect();
+        for (line, cause) in unknown {
+            let name = names.get(line).map_or("", String::as_str);
+            // Another header may stand above a secret.
+            let cause = without_secrets(&cause.to_string());
+            let text = format!("{cause} {UNKNOWN_STATUS}{name}");
+            self.files.report(self.path, *line, text);
+        }
     }
 
     fn claim(&mut self, name: &str) {

@@ -10,11 +10,11 @@ use domain::directory::account::login_name::{self, LoginName};
 use domain::primitives::text::is_misleading;
 use domain::sso::subject::SubjectId;
 use domain::{AccountId, CardNumber, Digest, ParticipantId};
+use people_table::{Expiry, Status, is_scientific_notation};
 use proto::admin::v1::AccountRow;
 use serde::Serialize;
 
-use super::expiry::Expiry;
-use super::{is_scientific_notation, parse_id, parse_unique_id};
+use super::{parse_id, parse_unique_id};
 
 /// The kinds of finding, in the order of the report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -95,11 +95,21 @@ pub(super) struct Person {
     pub(super) other_object: Option<String>,
     /// The ends of access, each with its column.
     pub(super) expiries: Vec<(&'static str, Expiry)>,
+    /// The source's own id, which tells two people with one name apart.
+    pub(super) source_id: String,
 }
 
 impl Person {
     pub(super) fn drops(&mut self, text: impl Into<String>) {
         self.findings.push((FindingKind::Dropped, text.into()));
+    }
+
+    pub(super) fn set_status(&mut self, status: Status) {
+        self.row.suspended |= status.inactive.is_some();
+        self.expiries = status.expiries;
+        let problems = status.problems.into_iter();
+        self.problems
+            .extend(problems.map(|(cause, fault)| format!("{cause} {fault}")));
     }
 
     /// The name by which the source knows the person. Call it before validation changes the row.
@@ -303,12 +313,22 @@ impl AccountValidator {
             person.row.sub.make_ascii_lowercase();
             person.drops("the upper case of the sub; applications get it in lower case");
         }
-        let Person { row, problems, .. } = &mut person;
+        let Person {
+            row,
+            problems,
+            source_id,
+            ..
+        } = &mut person;
         match parse_id::<ParticipantId>(&row.participant_id) {
             Ok(participant) => row.participant_id = participant.to_string(),
             Err(error) => problems.push(format!("participant: {error}")),
         }
-        problems.extend(self.check_names(row).err());
+        if let Err(mut problem) = self.check_names(row) {
+            if !source_id.is_empty() {
+                problem = format!("{problem}; this row's id is {}", printable(source_id));
+            }
+            problems.push(problem);
+        }
         problems.extend(input::email::validate_cell(&row.email).err());
         if row.card_number.is_empty() != row.card_verifier.is_empty() {
             problems.push("card and card_password_phc go together".to_owned());
@@ -405,7 +425,7 @@ fn replacement_id(participant: &str, name: &str) -> String {
 }
 
 /// Leaves out every word that is long enough to be a seed or a hash.
-fn without_secrets(text: &str) -> String {
+pub(super) fn without_secrets(text: &str) -> String {
     const SECRET_CHARS_MIN: usize = 16;
     let is_part = |c: char| c.is_ascii_alphanumeric() || "+/$=".contains(c);
     text.split_inclusive(|c| !is_part(c))

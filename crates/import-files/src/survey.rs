@@ -1,54 +1,75 @@
 //! Reports on an accounts table as a whole: the statuses that it lacks, and the columns that it uses.
 
+use people_table::{StatusReader, StatusReview, is_status_column};
+
 use super::spreadsheet::{Note, NoteKind};
-use super::status::{self, StatusCells};
 
 /// Writes every column that an import needs from Active Directory.
 const DIRECTORY_EXPORT: &str = "Get-ADUser -Filter * -Properties DisplayName,mail,LockedOut,\
     accountExpires | Select-Object SamAccountName,UserPrincipalName,Name,DisplayName,mail,\
     ObjectGUID,Enabled,LockedOut,accountExpires | Export-Csv users.csv -NoTypeInformation \
     -Encoding UTF8";
-/// Headers that only Active Directory writes.
-const DIRECTORY_HEADERS: [&str; 2] = ["\"sAMAccountName\"", "\"objectGUID\""];
 
 /// The facts about a table that its rows reveal.
 #[derive(Default)]
 pub(super) struct TableSurvey {
-    /// The first row's status columns. Every row has the same ones.
-    status: Option<StatusCells>,
+    has_rows: bool,
     /// Whether a display name has replaced a different name.
     uses_display_name: bool,
 }
 
+/// Names the columns that were not read as the operator may expect.
+pub(super) fn review_warnings(review: &StatusReview) -> Vec<String> {
+    let texts = [
+        (
+            &review.applied,
+            "is read as a status, so the people whom it marks as not active arrive suspended",
+        ),
+        (
+            &review.unread,
+            "holds no known status, so it suspends nobody. If it marks leavers, they arrive \
+             ACTIVE: change its values to active or suspended",
+        ),
+        (
+            &review.ignored,
+            "is ignored as requested, so the people whom it marks as expired or locked arrive \
+             ACTIVE",
+        ),
+    ];
+    let mut warnings = Vec::new();
+    for (headers, text) in texts {
+        warnings.extend(
+            headers
+                .iter()
+                .map(|header| format!("the column {header} {text}")),
+        );
+    }
+    warnings
+}
+
 impl TableSurvey {
-    pub(super) fn add_row(
-        &mut self,
-        name: Option<&str>,
-        display_name: Option<&str>,
-        status: &[Option<String>; status::COUNT],
-    ) {
-        self.status
-            .get_or_insert_with(|| StatusCells(status.clone()));
+    pub(super) fn add_row(&mut self, name: Option<&str>, display_name: Option<&str>) {
+        self.has_rows = true;
         self.uses_display_name |=
             display_name.is_some_and(|text| !text.is_empty() && Some(text) != name);
     }
 
     /// Names the people who would arrive active because the table lacks a column.
-    pub(super) fn warnings(&self, notes: &[Note], is_foreign: bool) -> Vec<String> {
-        let Some(status) = &self.status else {
+    pub(super) fn warnings(
+        &self,
+        status: &StatusReader,
+        notes: &[Note],
+        is_foreign: bool,
+    ) -> Vec<String> {
+        if !self.has_rows {
             return Vec::new();
-        };
-        let mut headers = notes.iter().flat_map(|note| &note.items);
-        let is_directory = status.has_directory_column()
-            || headers.any(|header| {
-                DIRECTORY_HEADERS
-                    .iter()
-                    .any(|one| one.eq_ignore_ascii_case(header))
-            });
-        if !is_directory {
+        }
+        if !status.is_directory(notes) {
             let text = "the file has no status column, so everybody arrives ACTIVE, even people \
-                        who are disabled. Export the status too (Entra's is accountEnabled), or \
-                        map it with --column enabled=HEADER";
+                        who are disabled. Export the status too (Entra's is accountEnabled, and \
+                        Auth0's is blocked). If it has another header, add --column \
+                        enabled=HEADER where true means active, or --column disabled=HEADER \
+                        where true means blocked";
             return Vec::from_iter((is_foreign && !status.has_status()).then(|| text.to_owned()));
         }
         let columns = [
@@ -77,9 +98,7 @@ impl TableSurvey {
                 return note.items.len() > 1;
             }
             // Dates and numbers of any length are at home in the status columns, which are validated.
-            !status::COLUMNS
-                .iter()
-                .any(|one| note.column == Some(one.name))
+            !note.column.is_some_and(is_status_column)
         });
         notes.extend(self.uses_display_name.then(|| Note {
             kind: NoteKind::ColumnSource,

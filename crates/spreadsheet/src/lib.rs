@@ -1,24 +1,27 @@
-//! Reads a table from delimited text or an Excel workbook, as spreadsheet programs save it.
+//! Reads a table from delimited text, JSON lines or an Excel workbook, also inside gzip.
 //!
-//! Text is streamed, and a workbook is held in its packed form. Neither needs seeking, so both may
+//! Delimited text is streamed, and the others are held in memory. None needs seeking, so all may
 //! come from a pipe. The format is recognised by content, never by the file's name.
 
 use std::fs::File;
 use std::io::{self, Cursor, Read};
 
 use encoding_rs::Encoding;
+use flate2::read::MultiGzDecoder;
 
 mod damage;
 mod delimited;
+mod json_lines;
 mod lines;
 mod note;
 mod table;
 mod workbook;
 mod write;
 
+pub use json_lines::is_json_lines;
 pub use lines::parse_encoding;
 pub use note::{Note, NoteKind};
-pub use table::{Column, DATA_ROWS_MAX, Layout, Mapping, Record};
+pub use table::{Column, DATA_ROWS_MAX, Layout, Mapping, Record, WatchedCell};
 pub use write::{id_cell, text_cell};
 
 const MIB: u64 = 1024 * 1024;
@@ -27,6 +30,8 @@ pub const FILE_BYTES_MAX: u64 = 512 * MIB;
 /// Largest size of a workbook's unpacked parts.
 const FILE_UNPACKED_BYTES_MAX: u64 = 1024 * MIB;
 const UPLOAD_UNPACKED_BYTES_MAX: u64 = 16 * MIB;
+/// Largest upload after gzip: no more than may be uploaded without it.
+const UPLOAD_GUNZIPPED_BYTES_MAX: u64 = MIB;
 /// Most digits to which a number format such as `00000` may pad: the longest id.
 pub const PADDED_DIGITS_MAX: usize = 48;
 /// Most text in one row, which includes the columns that are ignored.
@@ -48,7 +53,7 @@ const SAVE_AGAIN: &str = "save it as CSV UTF-8, or as an .xlsx workbook without 
 /// A file or a pipe whose start has been read, so that a caller can recognise other formats.
 pub struct OpenFile {
     start: Vec<u8>,
-    rest: File,
+    rest: Box<dyn Read>,
 }
 
 impl OpenFile {
@@ -56,10 +61,21 @@ impl OpenFile {
     ///
     /// # Errors
     /// If the file is unreadable or too large.
-    pub fn new(mut rest: File) -> Result<Self, ReadError> {
-        if rest.metadata()?.len() > FILE_BYTES_MAX {
+    pub fn new(file: File) -> Result<Self, ReadError> {
+        if file.metadata()?.len() > FILE_BYTES_MAX {
             return Err(ReadError::too_large());
         }
+        let file = Self::from_reader(Box::new(file))?;
+        if !file.start.starts_with(GZIP_MAGIC) {
+            return Ok(file);
+        }
+        // A pipe has no length, and an endless one may unpack to nothing.
+        let packed = file.into_reader().take(FILE_BYTES_MAX);
+        Self::from_reader(Box::new(MultiGzDecoder::new(packed)))
+            .map_err(|_| ReadError::damaged_gzip())
+    }
+
+    fn from_reader(mut rest: Box<dyn Read>) -> io::Result<Self> {
         let mut start = Vec::new();
         (&mut rest).take(SAMPLE_BYTES).read_to_end(&mut start)?;
         Ok(Self { start, rest })
@@ -116,8 +132,25 @@ pub fn read_upload<const N: usize>(
     layout: &Layout<N>,
     visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
 ) -> Result<Vec<Note>, ReadError> {
-    let (input, workbook) = (Cursor::new(bytes), (None, UPLOAD_UNPACKED_BYTES_MAX));
+    let input = Cursor::new(unpack_upload(bytes)?);
+    let workbook = (None, UPLOAD_UNPACKED_BYTES_MAX);
     read(Box::new(input), encoding, workbook, layout, visit)
+}
+
+fn unpack_upload(bytes: Vec<u8>) -> Result<Vec<u8>, ReadError> {
+    if !bytes.starts_with(GZIP_MAGIC) {
+        return Ok(bytes);
+    }
+    let mut unpacked = Vec::new();
+    MultiGzDecoder::new(bytes.as_slice())
+        .take(UPLOAD_GUNZIPPED_BYTES_MAX + 1)
+        .read_to_end(&mut unpacked)
+        .map_err(|_| ReadError::damaged_gzip())?;
+    if unpacked.len() as u64 > UPLOAD_GUNZIPPED_BYTES_MAX {
+        let limit = UPLOAD_GUNZIPPED_BYTES_MAX / MIB;
+        return Err(ReadError::too_many(limit, "MiB, unpacked"));
+    }
+    Ok(unpacked)
 }
 
 fn read<const N: usize>(
@@ -137,7 +170,11 @@ fn read<const N: usize>(
         return Err(ReadError::new("the file is compressed", "unpack it first"));
     }
     if !sample.starts_with(ZIP_MAGIC) {
+        let is_json = is_json_lines(&sample);
         let lines = lines::Lines::new(sample, input, encoding)?;
+        if is_json {
+            return json_lines::read(lines, layout, visit);
+        }
         return delimited::read(lines, layout, visit);
     }
     workbook::read(
@@ -207,6 +244,13 @@ impl ReadError {
 
     fn too_large() -> Self {
         Self::too_many(FILE_BYTES_MAX / MIB, "MiB")
+    }
+
+    fn damaged_gzip() -> Self {
+        Self::new(
+            "the compressed file is damaged or cut off",
+            "download or copy it again",
+        )
     }
 
     fn too_many(limit: impl std::fmt::Display, unit: &str) -> Self {

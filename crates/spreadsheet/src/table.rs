@@ -9,9 +9,13 @@ use super::{FILE_BYTES_MAX, HEADER_SEARCH_ROWS, RawRow, ReadError, ReadErrorKind
 /// Most data rows: all that one import can hold.
 pub const DATA_ROWS_MAX: usize = 1_024_000;
 /// Highest line number. It stops an endless stream of empty lines.
-const LINES_MAX: u32 = 4_000_000;
+pub(super) const LINES_MAX: u32 = 4_000_000;
 /// Longest value in an expected column. No valid value comes close.
 const VALUE_BYTES_MAX: usize = 1024;
+/// Most watched columns in a header. Every record has a cell for each.
+const WATCHED_MAX: usize = 100;
+/// Stands for a watched cell that has no reliable text.
+const UNREADABLE: &str = "#VALUE!";
 
 /// An expected column.
 pub struct Column {
@@ -39,6 +43,11 @@ pub struct Layout<const N: usize> {
     pub rare: &'static [&'static str],
     /// Other headers for the columns, in order of preference.
     pub mappings: Vec<Mapping>,
+    /// Pairs of a required column, and another with which the header may lack it.
+    pub stand_ins: &'static [(&'static str, &'static str)],
+    /// Selects the headers that must never be ignored, whatever the mappings are. It gets each in
+    /// lower case and without punctuation, and an empty text for a column without a name.
+    pub watches: fn(&str) -> bool,
 }
 
 /// Reads an expected column from under another header.
@@ -62,6 +71,20 @@ pub struct Record<const N: usize> {
     pub values: [Option<String>; N],
     /// Why the values cannot be trusted, if so.
     pub problem: Option<String>,
+    /// The cells under watched headers, apart from those that `values` has under their own name.
+    pub watched: Vec<WatchedCell>,
+}
+
+/// A cell under a header that [`Layout::watches`] selects.
+pub struct WatchedCell {
+    /// The header as the file has it, or the number of a column without one.
+    pub header: String,
+    /// The header in lower case and without punctuation.
+    pub key: String,
+    /// The column that a mapping reads from this header.
+    pub column: Option<&'static str>,
+    /// The value, which may be empty.
+    pub value: String,
 }
 
 /// A row that is read as column names.
@@ -80,6 +103,8 @@ struct HeaderCell {
     position: Option<usize>,
     /// The position of a second column that is read from this one.
     shared: Option<usize>,
+    /// Whether its cells go into [`Record::watched`].
+    is_watched: bool,
 }
 
 impl Column {
@@ -88,7 +113,9 @@ impl Column {
         self.name.ends_with("_date") || self.name.ends_with("_date_time")
     }
 
-    fn is_named(&self, name_key: &str) -> bool {
+    /// Whether a header, in lower case and without punctuation, is one of the column's names.
+    #[must_use]
+    pub fn is_named(&self, name_key: &str) -> bool {
         let own = self.name.chars().filter(char::is_ascii_alphanumeric);
         own.eq(name_key.chars()) || self.aliases.contains(&name_key)
     }
@@ -120,7 +147,7 @@ impl Header {
         best
     }
 
-    fn new<const N: usize>(row: &RawRow, layout: &Layout<N>) -> Self {
+    pub(super) fn new<const N: usize>(row: &RawRow, layout: &Layout<N>) -> Self {
         let cells = row.texts().map(|(index, text)| {
             let key = key(text);
             HeaderCell {
@@ -131,6 +158,7 @@ impl Header {
                     .iter()
                     .position(|column| column.is_named(&key)),
                 shared: None,
+                is_watched: false,
                 key,
             }
         });
@@ -145,7 +173,21 @@ impl Header {
                 header.map(position, mapping, mapping.shares_with.and_then(find));
             }
         }
+        header.watch(layout);
         header
+    }
+
+    /// Two watched headers for one column are not ambiguous, because the caller gets both.
+    fn watch<const N: usize>(&mut self, layout: &Layout<N>) {
+        let mut filled = BTreeSet::new();
+        for cell in &mut self.cells {
+            if !(layout.watches)(&cell.key) {
+                continue;
+            }
+            cell.position.take_if(|position| !filled.insert(*position));
+            let column = cell.position.and_then(|at| layout.columns.get(at));
+            cell.is_watched = column.is_none_or(|column| !column.is_named(&cell.key));
+        }
     }
 
     fn map(&mut self, position: usize, mapping: &Mapping, partner: Option<usize>) {
@@ -178,10 +220,12 @@ impl Header {
         self.cells.last().map_or(0, |cell| cell.index + 1)
     }
 
-    /// The index and the name of each expected column.
+    /// The index and the name of each expected or watched column.
     pub(super) fn expected_columns(&self) -> impl Iterator<Item = (usize, &str)> {
-        let cells = self.cells.iter().filter(|cell| cell.position.is_some());
-        cells.map(|cell| (cell.index, cell.text.as_str()))
+        self.cells
+            .iter()
+            .filter(|cell| cell.position.is_some() || cell.is_watched)
+            .map(|cell| (cell.index, cell.text.as_str()))
     }
 
     /// Orders candidates: whether the row is this table's header, then its expected columns.
@@ -219,6 +263,9 @@ impl Header {
             );
             return Err(ReadError::new(what, "check that the files are not swapped").at(self.line));
         }
+        if self.cells.iter().filter(|cell| cell.is_watched).count() > WATCHED_MAX {
+            return Err(ReadError::too_many(WATCHED_MAX, "status columns").at(self.line));
+        }
         for (position, name) in names.iter().enumerate() {
             if let [one, other, ..] = self.named(position).collect::<Vec<_>>().as_slice() {
                 let what = format!(
@@ -246,11 +293,21 @@ impl Header {
     }
 
     fn missing<const N: usize>(&self, layout: &Layout<N>) -> Vec<&'static str> {
-        let columns = layout.columns.iter().enumerate();
-        columns
-            .filter(|(position, column)| column.required && self.named(*position).next().is_none())
-            .map(|(_, column)| column.name)
+        let required = layout.columns.iter().filter(|column| column.required);
+        required
+            .map(|column| column.name)
+            .filter(|name| self.lacks(name, layout))
             .collect()
+    }
+
+    /// Whether the header has neither the column nor a stand-in for it.
+    fn lacks<const N: usize>(&self, name: &str, layout: &Layout<N>) -> bool {
+        let pairs = layout.stand_ins.iter().filter(|(one, _)| *one == name);
+        let mut names = pairs.map(|(_, other)| *other).chain([name]);
+        !names.any(|name| {
+            let position = layout.columns.iter().position(|column| column.name == name);
+            position.is_some_and(|position| self.named(position).next().is_some())
+        })
     }
 
     fn is_other_table<const N: usize>(&self, layout: &Layout<N>) -> bool {
@@ -261,7 +318,10 @@ impl Header {
     /// Names the ignored columns, and the headers that were read in their place or under a mapping.
     fn notes<const N: usize>(&self, layout: &Layout<N>) -> Vec<Note> {
         let quoted = |cell: &HeaderCell| format!("\"{}\"", cell.text);
-        let ignored = self.cells.iter().filter(|cell| cell.position.is_none());
+        let ignored = self
+            .cells
+            .iter()
+            .filter(|cell| cell.position.is_none() && !cell.is_watched);
         let (mut ignored, mut notes): (Vec<_>, _) = (ignored.collect(), Vec::new());
         let mut switched_off = Vec::new();
         for (position, column) in layout.columns.iter().enumerate() {
@@ -304,6 +364,10 @@ impl Header {
 pub(super) struct TableReader<'a, const N: usize> {
     layout: &'a Layout<N>,
     header: Header,
+    /// Whether the header has each column.
+    is_present: [bool; N],
+    /// The indexes of the watched columns that have a header.
+    watched: Vec<usize>,
     visit: &'a mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
     data_rows: usize,
     text_bytes: u64,
@@ -319,8 +383,11 @@ impl<'a, const N: usize> TableReader<'a, N> {
         header: Header,
         visit: &'a mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
     ) -> Self {
+        let watched = header.cells.iter().filter(|cell| cell.is_watched);
         Self {
             layout,
+            is_present: std::array::from_fn(|position| header.named(position).next().is_some()),
+            watched: watched.map(|cell| cell.index).collect(),
             header,
             visit,
             data_rows: 0,
@@ -400,10 +467,11 @@ impl<'a, const N: usize> TableReader<'a, N> {
     fn record(&mut self, row: RawRow) -> Record<N> {
         let mut record = Record {
             line: row.line,
-            values: std::array::from_fn(|position| {
-                self.header.named(position).next().map(|_| String::new())
-            }),
+            values: self
+                .is_present
+                .map(|is_present| is_present.then(String::new)),
             problem: self.width_problem(&row),
+            watched: self.watched_cells(&row),
         };
         for (index, text) in row.cells {
             let Some(cell) = self.header.cell(index) else {
@@ -441,6 +509,31 @@ impl<'a, const N: usize> TableReader<'a, N> {
         record
     }
 
+    fn watched_cells(&self, row: &RawRow) -> Vec<WatchedCell> {
+        let unnamed = row.cells.iter().map(|(index, _)| *index);
+        let unnamed = unnamed
+            .filter(|index| self.header.cell(*index).is_none() && (self.layout.watches)(""))
+            .take(WATCHED_MAX);
+        let watched = |index: usize| {
+            let cell = self.header.cell(index);
+            let column = cell.and_then(|cell| self.layout.columns.get(cell.position?));
+            let date = row.dates.iter().find(|(at, _)| *at == index);
+            let value = match (date, row.cells.iter().find(|(at, _)| *at == index)) {
+                (Some((_, text)), _) | (None, Some((_, Ok(text)))) => text.as_str(),
+                (None, Some((_, Err(_)))) => UNREADABLE,
+                (None, None) => "",
+            };
+            WatchedCell {
+                header: cell.map_or_else(|| (index + 1).to_string(), |cell| cell.text.clone()),
+                key: cell.map(|cell| cell.key.clone()).unwrap_or_default(),
+                column: column.map(|column| column.name),
+                value: value.chars().take(VALUE_BYTES_MAX).collect(),
+            }
+        };
+        let named = self.watched.iter().copied();
+        named.chain(unnamed).map(watched).collect()
+    }
+
     /// A row of another width has lost a value or has shifted. Empty trailing fields do no harm.
     fn width_problem(&self, row: &RawRow) -> Option<String> {
         let (found, expected) = row.width.zip(self.header.width)?;
@@ -464,12 +557,15 @@ impl<'a, const N: usize> TableReader<'a, N> {
             NoteKind::UnnamedColumns,
             &self.unnamed_columns,
         ));
-        let (header, columns) = (&self.header, self.layout.columns.iter().enumerate());
-        let absent = columns.filter(|(position, _)| header.named(*position).next().is_none());
         // A column that only some exports have is not missed.
-        let absent = absent
-            .map(|(_, column)| column.name)
-            .filter(|name| !self.layout.rare.contains(name));
+        let absent = self
+            .layout
+            .columns
+            .iter()
+            .map(|column| column.name)
+            .filter(|name| {
+                !self.layout.rare.contains(name) && self.header.lacks(name, self.layout)
+            });
         notes.extend(Note::listing(NoteKind::AbsentColumns, absent));
         if self.data_rows == 0 {
             notes.push(Note::new(NoteKind::NoRows));

@@ -14,6 +14,8 @@ use crate::Run;
 type Sample = &'static [(&'static str, &'static str)];
 
 const REALM: &str = include_str!("../../../crates/import-files/tests/fixtures/keycloak-26.json");
+const AUTH0_CSV: &str = include_str!("../../../crates/import-files/tests/fixtures/auth0.csv");
+const AUTH0_LINES: &str = include_str!("../../../crates/import-files/tests/fixtures/auth0.ndjson");
 const DEFINITIONS: &str = r#"{"realm":"firm","loginWithEmailAllowed":true,
 "organizations":[{"enabled":false,"members":[{"username":"bo","membershipType":"MANAGED"}]}],
 "roles":{"realm":[{"name":"staff","composites":{"realm":["staff"],"client":{"books":["orders:read"]}}}],
@@ -55,13 +57,18 @@ pub(crate) fn fuzz_keycloak(run: &mut Run) {
 }
 
 pub(crate) fn fuzz_directories(run: &mut Run) {
-    let samples: [Sample; 2] = [&[("a.csv", DIRECTORY)], &[("a.csv", CSVDE)]];
+    let samples: [Sample; 4] = [
+        &[("a.csv", DIRECTORY)],
+        &[("a.csv", CSVDE)],
+        &[("a.csv", AUTH0_CSV)],
+        &[("a.json", AUTH0_LINES)],
+    ];
     fuzz(run, samples, AccountOptions::default());
 }
 
-fn fuzz(run: &mut Run, samples: [Sample; 2], mut options: AccountOptions) {
+fn fuzz<const N: usize>(run: &mut Run, samples: [Sample; N], mut options: AccountOptions) {
     options.participant = Some("F1".to_owned());
-    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let folders = [(); N].map(|()| tempfile::tempdir().unwrap());
     for (sample, folder) in samples.iter().zip(&folders).cycle() {
         if !run.should_continue() {
             return;

@@ -23,7 +23,7 @@ const DAMAGED: &str = "its data is missing or damaged";
 const PASSWORDLESS: &str = "webauthn-passwordless";
 
 /// Both kinds of data are JSON inside a string. Releases before 8 wrote the other fields instead.
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, Hash)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Credential {
     #[serde(rename = "type")]

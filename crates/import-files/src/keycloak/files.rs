@@ -7,7 +7,8 @@ use std::time::Duration;
 use serde_json::error::Category;
 use zeroize::Zeroizing;
 
-use super::{EXPORT_AGAIN, Realm};
+use super::{EXPORT_AGAIN, OTHER_JSON, Realm};
+use crate::AccountOptions;
 use crate::person::printable;
 use crate::spreadsheet::{OpenFile, ReadError, Source};
 use crate::summary::first_names;
@@ -32,13 +33,22 @@ pub(super) struct Export {
     pub(super) user_files: Vec<PathBuf>,
     /// The files with the data of users from a federated directory.
     pub(super) federated_files: Vec<PathBuf>,
+    /// The printable names of the realms in the same file that are not read.
+    pub(super) other_realms: Vec<String>,
 }
 
 impl Export {
     /// Reads the one realm in a folder.
-    pub(super) fn from_folder(folder: &Path) -> Result<Self, ReadError> {
+    pub(super) fn from_folder(folder: &Path, options: &AccountOptions) -> Result<Self, ReadError> {
+        let wanted = options.realm.as_deref();
         let mut realms = file_names(folder)?;
-        realms.retain(|name| name.ends_with(REALM_SUFFIX));
+        // macOS adds a file `._NAME` for each file in an archive.
+        realms.retain(|name| {
+            let stem = name
+                .strip_suffix(REALM_SUFFIX)
+                .filter(|_| !name.starts_with("._"));
+            stem.is_some_and(|stem| wanted.is_none_or(|wanted| wanted == stem))
+        });
         realms.sort();
         match realms.as_slice() {
             [name] => {
@@ -46,7 +56,10 @@ impl Export {
                 Self::from_realm(&path, read_sibling(&path)?)
             }
             [] => Err(ReadError::new(
-                format!("the folder has no file NAME{REALM_SUFFIX}"),
+                format!(
+                    "the folder has no file {}{REALM_SUFFIX}",
+                    printable(wanted.unwrap_or("NAME"))
+                ),
                 EXPORT_AGAIN,
             )),
             all => Err(ReadError::new(
@@ -54,17 +67,27 @@ impl Export {
                     "the folder has several realms: {}",
                     first_names(all.iter().map(|name| printable(name)), all.len())
                 ),
-                "give the path of one of these files; its users files are read with it",
+                "choose one with --realm NAME, or give the path of its file",
             )),
         }
     }
 
     /// Reads a file with the others that it needs. A users file lacks the definitions of its roles.
-    pub(super) fn from_file(path: &Path, file: OpenFile) -> Result<Self, ReadError> {
-        let given = parse(file)?;
+    pub(super) fn from_file(
+        path: &Path,
+        file: OpenFile,
+        options: &AccountOptions,
+    ) -> Result<Self, ReadError> {
+        let mut realms = parse(file)?;
+        let given = realms.remove(choose(&realms, options)?);
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let Some(stem) = numbered(&name, "-users-").map(|(stem, _)| stem) else {
-            return Self::from_realm(path, given);
+        // `export --file` takes any name, but only a whole realm has clients.
+        let Some((stem, _)) = numbered(&name, "-users-").filter(|_| given.clients.is_empty())
+        else {
+            return Ok(Self {
+                other_realms: realms.iter().map(|one| printable(&one.realm)).collect(),
+                ..Self::from_realm(path, given)?
+            });
         };
         if stem.strip_suffix("-federated") == Some(&given.realm) {
             return Err(ReadError::new(
@@ -88,6 +111,7 @@ impl Export {
             realm,
             user_files: Vec::new(),
             federated_files: Vec::new(),
+            other_realms: Vec::new(),
         })
     }
 
@@ -112,8 +136,39 @@ impl Export {
             realm,
             user_files,
             federated_files,
+            other_realms: Vec::new(),
         })
     }
+}
+
+/// Returns the position of the realm to read. Without `--realm`, `export --file` writes all realms,
+/// and `master` holds Keycloak's own administrators.
+fn choose(realms: &[Realm], options: &AccountOptions) -> Result<usize, ReadError> {
+    let only = |fits: &dyn Fn(&Realm) -> bool| {
+        let mut found = realms.iter().enumerate().filter(|(_, realm)| fits(realm));
+        let (first, second) = (found.next(), found.next());
+        first.filter(|_| second.is_none()).map(|(at, _)| at)
+    };
+    let firm = options.participant.as_deref().unwrap_or_default();
+    let (chosen, what) = match &options.realm {
+        Some(name) => (
+            only(&|realm| realm.realm == *name),
+            format!("--realm {} matches no single realm", printable(name)),
+        ),
+        None => (
+            only(&|_| true)
+                .or_else(|| only(&|realm| realm.realm.eq_ignore_ascii_case(firm)))
+                .or_else(|| only(&|realm| realm.realm != "master" && realm.has_people())),
+            "the realm is not clear".to_owned(),
+        ),
+    };
+    chosen.ok_or_else(|| {
+        let names = realms.iter().map(|one| printable(&one.realm));
+        ReadError::new(
+            format!("{what}; the file has {}", first_names(names, realms.len())),
+            "choose one with --realm NAME",
+        )
+    })
 }
 
 fn file_names(folder: &Path) -> Result<Vec<String>, ReadError> {
@@ -213,7 +268,13 @@ fn read_sibling(path: &Path) -> Result<Realm, ReadError> {
     } else {
         Err(ReadError::new("this is not a regular file", EXPORT_AGAIN))
     };
-    file.and_then(parse).map_err(|error| in_file(path, error))
+    let realm = file.and_then(parse).and_then(|realms| {
+        let [realm] = <[Realm; 1]>::try_from(realms).map_err(|_| {
+            ReadError::new("this file of a folder has several realms", EXPORT_AGAIN)
+        })?;
+        Ok(realm)
+    });
+    realm.map_err(|error| in_file(path, error))
 }
 
 fn in_file(path: &Path, mut error: ReadError) -> ReadError {
@@ -257,7 +318,8 @@ fn check_structure(text: &str) -> Result<(), ReadError> {
     Ok(())
 }
 
-fn parse(file: OpenFile) -> Result<Realm, ReadError> {
+/// Returns the file's realm, or its list of at least one.
+fn parse(file: OpenFile) -> Result<Vec<Realm>, ReadError> {
     check_structure(&encoding_rs::UTF_8.decode(file.start()).0)?;
     let bytes = Zeroizing::new(file.into_bytes()?);
     let (text, _, is_damaged) = encoding_rs::UTF_8.decode(&bytes);
@@ -268,14 +330,14 @@ fn parse(file: OpenFile) -> Result<Realm, ReadError> {
         ));
     }
     check_structure(&text)?;
-    if text.trim_start().starts_with('[') {
-        return Err(ReadError::new(
-            "this is a list, not one Keycloak realm",
-            EXPORT_AGAIN,
-        ));
-    }
+    let is_list = text.trim_start().starts_with('[');
+    let realms: Result<Vec<Realm>, _> = if is_list {
+        serde_json::from_str(&text)
+    } else {
+        serde_json::from_str(&text).map(|realm| vec![realm])
+    };
     // The parser's own message could quote a secret.
-    serde_json::from_str(&text).map_err(|error| {
+    let realms = realms.map_err(|error| {
         let what = match error.classify() {
             Category::Eof => "the JSON is cut off",
             Category::Data => {
@@ -288,5 +350,12 @@ fn parse(file: OpenFile) -> Result<Realm, ReadError> {
             EXPORT_AGAIN,
         )
         .at(u32::try_from(error.line()).unwrap_or(u32::MAX))
-    })
+    })?;
+    if is_list && (realms.is_empty() || realms.iter().any(|one| one.realm.is_empty())) {
+        return Err(ReadError::new(
+            "this is a list, but not of Keycloak's realms",
+            OTHER_JSON,
+        ));
+    }
+    Ok(realms)
 }

@@ -10,6 +10,7 @@ mod roles;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 
 use domain::directory::account::import::PARTS_MAX;
@@ -26,12 +27,15 @@ use self::files::Export;
 use self::ignored::IgnoredData;
 use self::roles::{DeclaredRoles, Group, RoleGraph};
 use super::people::People;
-use super::person::Person;
+use super::person::{Person, printable};
 use super::spreadsheet::{OpenFile, ReadError};
+use super::summary::first_names;
 use super::{AccountOptions, ROWS_MAX};
 
 const EXPORT_AGAIN: &str =
     "export one realm into an empty folder with: kc.sh export --realm NAME --dir FOLDER";
+const OTHER_JSON: &str = "import the CSV file of another system, the JSON lines that Auth0 exports, \
+                          or the output of Keycloak's kc.sh export";
 /// Most users in all files together: all that one import can hold.
 const USERS_MAX: usize = PARTS_MAX * ROWS_MAX;
 /// The data that `--column NAME=` can leave out.
@@ -109,8 +113,11 @@ pub(super) struct RealmReport {
     pub(super) role_origins: BTreeMap<String, String>,
 }
 
-/// Whether the file starts like JSON. A table's title may start with a bracket too.
+/// Whether the file starts like one JSON document. A table's title may start with a bracket too.
 pub(super) fn is_json(start: &[u8]) -> bool {
+    if ::spreadsheet::is_json_lines(start) {
+        return false;
+    }
     let (text, ..) = encoding_rs::UTF_8.decode(start);
     let mut marks = text.chars().filter(|c| !c.is_whitespace());
     matches!(
@@ -127,8 +134,8 @@ pub(super) fn read(
     people: &mut People<'_>,
 ) -> Result<RealmReport, ReadError> {
     let export = match file {
-        Some(file) => Export::from_file(path, file)?,
-        None => Export::from_folder(path)?,
+        Some(file) => Export::from_file(path, file, options)?,
+        None => Export::from_folder(path, options)?,
     };
     let realm = &export.realm;
     if realm.enabled == Some(false) {
@@ -146,6 +153,8 @@ pub(super) fn read(
         barred: realm.members_of_disabled_organizations(),
         line: 0,
         has_people: false,
+        has_usernames: false,
+        seen: BTreeSet::new(),
     };
     let mut federated = realm.federated_users.len();
     reader.read(&realm.users, people)?;
@@ -158,7 +167,15 @@ pub(super) fn read(
         federated += part.federated_users.len();
         reader.read(&part.users, people)?;
     }
-    reader.finish(federated)
+    let report = reader.finish(federated)?;
+    if !export.other_realms.is_empty() {
+        let names = first_names(&export.other_realms, export.other_realms.len());
+        let read = printable(&realm.realm);
+        let text =
+            format!("only the realm {read} is read, and not {names}; --realm NAME chooses another");
+        people.warn(vec![text]);
+    }
+    Ok(report)
 }
 
 fn check_options(options: &AccountOptions) -> Result<(), ReadError> {
@@ -187,6 +204,9 @@ struct UserReader<'a> {
     barred: BTreeSet<&'a str>,
     line: u32,
     has_people: bool,
+    has_usernames: bool,
+    /// The id and the fingerprint of each user so far.
+    seen: BTreeSet<(String, u64)>,
 }
 
 impl UserReader<'_> {
@@ -203,7 +223,13 @@ impl UserReader<'_> {
             person.row.line = self.line;
             person.row.suspended |= self.barred.contains(user.username.as_str());
             self.has_people |= person.other_object.is_none();
+            self.has_usernames |= !user.username.is_empty();
             if people.leave_out(&person) {
+                continue;
+            }
+            // Keycloak 22 writes a directory's users twice. Copies that differ stay an error.
+            if !user.id.is_empty() && !self.seen.insert((user.id.clone(), user.fingerprint())) {
+                people.list_as_left_out(&person, "is a copy of an earlier entry".to_owned());
                 continue;
             }
             if self.options.header("sub").is_some() {
@@ -225,6 +251,12 @@ impl UserReader<'_> {
     }
 
     fn finish(self, federated: usize) -> Result<RealmReport, ReadError> {
+        if !self.has_people && federated > 0 {
+            return Err(ReadError::new(
+                "the realm has only people of a federated directory",
+                "import that directory's own export",
+            ));
+        }
         if !self.has_people {
             return Err(ReadError::new(
                 "the export has no people; the export in Keycloak's console omits them",
@@ -232,6 +264,12 @@ impl UserReader<'_> {
             ));
         }
         self.graph.check()?;
+        if !self.has_usernames {
+            return Err(ReadError::new(
+                "no user has a username, so Keycloak has not written this file",
+                OTHER_JSON,
+            ));
+        }
         let columns = self.options.columns.iter();
         let mut dropped: Vec<String> = columns
             .map(|one| format!("everybody's {}, as requested", one.column))
@@ -255,6 +293,11 @@ impl UserReader<'_> {
 }
 
 impl Realm {
+    fn has_people(&self) -> bool {
+        let is_person = |user: &User| user.service_account_client_id.is_none();
+        self.users.iter().any(is_person) || !self.federated_users.is_empty()
+    }
+
     /// A disabled organization's managed members cannot log in, whatever their own status is.
     fn members_of_disabled_organizations(&self) -> BTreeSet<&str> {
         fn items(list: Option<&Value>) -> impl Iterator<Item = &Value> {
@@ -283,6 +326,22 @@ impl Realm {
 }
 
 impl User {
+    /// Hashes everything that an import takes from the user.
+    fn fingerprint(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (&self.username, &self.first_name, &self.last_name).hash(&mut hasher);
+        (self.enabled, &self.email, self.email_verified).hash(&mut hasher);
+        self.credentials.hash(&mut hasher);
+        // Keycloak writes these from sets, in any order.
+        for names in [&self.required_actions, &self.groups, &self.realm_roles] {
+            BTreeSet::from_iter(names).hash(&mut hasher);
+        }
+        for (client, names) in &self.client_roles {
+            (client, BTreeSet::from_iter(names)).hash(&mut hasher);
+        }
+        hasher.finish()
+    }
+
     fn person(&self, realm: &Realm, options: &AccountOptions) -> Person {
         let names = [&self.first_name, &self.last_name]
             .map(|name| name.as_deref().unwrap_or_default().trim());
@@ -305,6 +364,7 @@ impl User {
                 ..AccountRow::default()
             },
             other_object: service.map(|_| "is a client's service account".to_owned()),
+            source_id: self.id.clone(),
             is_moving: true,
             is_foreign: true,
             ..Person::default()

@@ -425,3 +425,86 @@ fn dropped_group_names_its_roles_and_the_way_to_grant_them() {
     let files = read_with(&text, &mapped(&["group:/a/b="])).unwrap();
     assert!(files.findings.iter().any(|one| one.text.contains(loss)));
 }
+
+#[test]
+fn file_of_all_realms_gives_the_only_firm_or_asks_for_one() {
+    let named = |realm: &str, user: &str| json!({"realm": realm, "users": [{"username": user}]});
+    let read_list = |realms: Value, wanted: Option<&str>| {
+        let options = AccountOptions {
+            realm: wanted.map(str::to_owned),
+            ..options(&[])
+        };
+        read_with(&realms.to_string(), &options)
+    };
+    let (master, firm, other) = (
+        named("master", "root"),
+        named("firm", "ann"),
+        named("other", "bo"),
+    );
+    for (realms, wanted, expected) in [
+        (json!([master]), None, "root"),
+        (json!([master, {"realm": "empty"}, firm]), None, "ann"),
+        (json!([firm, named("f1", "cy")]), None, "cy"),
+        (json!([master, firm, other]), Some("other"), "bo"),
+    ] {
+        let files = read_list(realms, wanted).unwrap();
+        let names: Vec<_> = files
+            .rows
+            .accounts
+            .iter()
+            .map(|row| &row.login_name)
+            .collect();
+        assert_eq!(names, [expected]);
+        let warns = files
+            .warnings
+            .iter()
+            .any(|text| text.contains("only the realm"));
+        assert_eq!(warns, expected != "root");
+    }
+    for (realms, wanted) in [
+        (json!([master, firm, other]), None),
+        (json!([master, {"realm": "firm"}]), None),
+        (json!([master, firm]), Some("frim")),
+        (firm.clone(), Some("other")),
+    ] {
+        let refusal = read_list(realms, wanted).unwrap_err();
+        assert!(refusal.what.contains("firm"), "{refusal}");
+        assert_eq!(refusal.next.unwrap(), "choose one with --realm NAME");
+    }
+}
+
+#[test]
+fn user_who_is_exported_twice_is_imported_once_unless_the_copies_differ() {
+    let ann = |enabled: bool, groups: [&str; 2]| {
+        json!({"id": "f:ldap:ann", "username": "ann", "enabled": enabled,
+               "email": "ann@firm.example", "groups": groups})
+    };
+    let (first, copy) = (ann(true, ["/a", "/a/b/c"]), ann(true, ["/a/b/c", "/a"]));
+    let files = read(&realm(json!([first, copy])));
+    assert_eq!(files.rows.accounts[0].second_login_name, "ann@firm.example");
+    assert_eq!(RoleSummary::all(&files)[0].holders, ["ann"]);
+    assert_findings(&files, &["left out: ann: is a copy"]);
+    let text = realm(json!([first, ann(false, ["/a", "/a/b/c"])])).to_string();
+    let problems = read_with(&text, &options(&[])).unwrap().problems;
+    assert!(problems[0].text.contains("twice"), "{problems:?}");
+}
+
+#[test]
+fn file_names_do_not_hide_a_whole_realm() {
+    let mut whole = realm(json!([{"username": "ann"}]));
+    whole["clients"] = json!([{"clientId": "books"}]);
+    let resource_fork = ("._firm-realm.json", &Value::Null);
+    for (files, given) in [
+        (&[("all-users-1.json", &whole)][..], "all-users-1.json"),
+        (&[("firm-realm.json", &whole), resource_fork], ""),
+    ] {
+        assert_eq!(read_folder(files, given).unwrap().rows.accounts.len(), 1);
+    }
+}
+
+#[test]
+fn realm_of_only_federated_people_names_their_directory() {
+    let text = json!({"realm": "firm", "federatedUsers": [{"id": "f:1:x"}]}).to_string();
+    let refusal = read_with(&text, &options(&[])).unwrap_err().what;
+    assert!(refusal.contains("only people of a federated"), "{refusal}");
+}

@@ -149,12 +149,10 @@ pub(super) async fn grant(v: Visit) -> Reply {
     if users.is_empty() {
         return Err(Failure::Invalid(t.select_somebody));
     }
-    let records = (1_u32..).zip(users).map(|(line, id)| upload::FileRow {
-        line,
-        values: vec![id, role.clone()],
-        problem: None,
-    });
-    let rows = (records.collect(), upload::BlankRows::default(), Vec::new());
+    let records = (1_u32..)
+        .zip(users)
+        .map(|(line, id)| upload::FileRow::new(line, vec![id, role.clone()]));
+    let rows = upload::UploadedRows::from_records(records.collect());
     upload::preview(&v, &login, Subject::Roles, rows, reason).await
 }
 

@@ -8,6 +8,7 @@ mod dropped;
 mod forward_auth;
 pub(crate) mod help_desk;
 mod home;
+mod joiners;
 mod languages;
 mod lists;
 mod names;

@@ -1,5 +1,6 @@
 //! Enforces rules about the source tree, so that code review does not have to.
 
+mod advice;
 mod catalogues;
 mod layout;
 mod reasons;
@@ -48,6 +49,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "credential",
             "domain",
             "input",
+            "people-table",
             "proto",
             "spreadsheet",
             "toolkit",
@@ -67,12 +69,14 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("input", &["holidays", "domain", "credential", "custody"]),
     ("client", &["proto"]),
     ("spreadsheet", &["typed-text"]),
+    ("people-table", &["spreadsheet", "typed-text"]),
     (
         "portal",
         &[
             "client",
             "typed-text",
             "listen",
+            "people-table",
             "proto",
             "reachability",
             "spreadsheet",

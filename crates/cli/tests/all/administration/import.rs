@@ -287,3 +287,21 @@ fn exports_bring_leaving_dates_and_only_free_second_names() {
     shown("bo", &["\"status\": \"active\""]);
     cluster.expect(&with(&import, &["--skip-imported"]), ALREADY, &[]);
 }
+
+#[test]
+fn auth0_download_needs_only_the_firm_and_a_blocked_person_arrives_suspended() {
+    let cluster = Cluster::start();
+    cluster.expect(&["participant", "create", "F1", "Firm"], DONE, &[]);
+    let file = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../import-files/tests/fixtures/auth0.ndjson.gz"
+    );
+    cluster.import_with(&["account", "import", file, "--participant", "F1"]);
+    for (name, status) in [
+        ("ben@firm.example", "active"),
+        ("hooft@firm.example", "suspended"),
+    ] {
+        let show = ["account", "show", name, "--output", "json"];
+        cluster.expect(&show, DONE, &[&format!("\"status\": \"{status}\"")]);
+    }
+}

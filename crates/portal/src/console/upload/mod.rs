@@ -1,13 +1,15 @@
 //! Requests many e-mail addresses, roles, joiners or leavers at once, after a preview.
 
-mod blank;
+mod joiners;
+mod skipped;
 mod subject;
 
 use askama::Template;
 use proto::{ErrorReason, RequestField};
 use spreadsheet::{Layout, Note, NoteKind, ReadError, ReadErrorKind};
 
-pub(super) use self::blank::BlankRows;
+use self::joiners::{InactivePerson, JoinerReader, StatusDoubt};
+use self::skipped::SkippedRows;
 pub(super) use self::subject::Subject;
 use self::subject::{Row, RowCheck, SubjectTexts, cell};
 use super::accounts::{Tag, firm_roles};
@@ -51,9 +53,11 @@ struct PreviewPage<'a> {
 
 /// A row of a file, or a user who was selected in the list.
 pub(super) struct FileRow {
-    pub(super) line: u32,
-    pub(super) values: Row,
-    pub(super) problem: Option<String>,
+    line: u32,
+    values: Row,
+    problem: Option<String>,
+    /// The reason why a joiner may not be active.
+    doubt: Option<StatusDoubt>,
 }
 
 struct PreviewRow {
@@ -76,6 +80,8 @@ enum RowOutcome {
     Shared,
     Valid,
     Unchanged,
+    /// The joiner is not active in the system that exported the file.
+    Inactive,
     /// The row has only a user id.
     Blank,
 }
@@ -99,13 +105,33 @@ impl PreviewRow {
         }
     }
 
+    fn inactive(t: &ConsoleTexts, line: u32, person: &InactivePerson) -> Self {
+        Self {
+            name: person.name.clone(),
+            value: person.cause.clone(),
+            outcome: RowOutcome::Inactive,
+            result: Tag::new(t.row_inactive, Tone::Neutral),
+            ..Self::blank(t, line, &person.known_as)
+        }
+    }
+
     fn new(t: &ConsoleTexts, subject: Subject, record: &FileRow, check: RowCheck) -> Self {
         let problem = |text| (RowOutcome::Problem, Tag::new(text, Tone::Bad));
         let fault = record.problem.as_deref().unwrap_or_default();
         let is_valid = check.refusal.is_empty();
+        let doubt = record.doubt.as_ref();
         let (outcome, result) = match ErrorReason::parse(&check.refusal) {
             _ if fault.ends_with(spreadsheet::UNCALCULATED) => problem(t.row_uncalculated),
             _ if record.problem.is_some() => problem(t.row_unreadable),
+            _ if matches!(doubt, Some(StatusDoubt::Unknown(_))) => problem(t.row_unknown_status),
+            // The cluster's clock decides whether an expiry is over.
+            Some(ErrorReason::BadValues) if doubt.is_some() => (
+                RowOutcome::Inactive,
+                Tag::new(t.row_inactive, Tone::Neutral),
+            ),
+            _ if matches!(doubt, Some(StatusDoubt::AmbiguousExpiry)) => {
+                problem(t.row_ambiguous_date)
+            }
             _ if is_valid && check.address_shared => {
                 (RowOutcome::Shared, Tag::new(t.row_shared, Tone::Warning))
             }
@@ -143,7 +169,11 @@ impl PreviewRow {
             true => (
                 user_id.to_ascii_uppercase(),
                 second,
-                describe_joiner(t, &subject::joiner(&values)),
+                if let Some(StatusDoubt::Unknown(cause)) = doubt {
+                    cause.clone()
+                } else {
+                    describe_joiner(t, &subject::joiner(&values))
+                },
             ),
             false => (user.name, user.title, second),
         };
@@ -194,7 +224,7 @@ pub(super) async fn submit(v: Visit) -> Reply {
     let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
     let (subject, reason) = (Subject::from_url(&v), v.required("reason")?);
     if v.field("rows").is_empty() {
-        let rows = read_file(&v, subject).await?;
+        let rows = read_file(&v, &login, subject).await?;
         return preview(&v, &login, subject, rows, reason).await;
     }
     let rows: Vec<Row> = serde_json::from_str(v.field("rows"))
@@ -217,15 +247,58 @@ pub(super) async fn submit(v: Visit) -> Reply {
     Ok(v.done(&url, t.batch_made))
 }
 
-/// The rows that have a value, those that have none, and the notes on the file.
-type UploadedRows = (Vec<FileRow>, BlankRows, Vec<Note>);
+/// The contents of a file, or of a selection.
+#[derive(Default)]
+pub(super) struct UploadedRows {
+    /// The rows that have a value.
+    records: Vec<FileRow>,
+    /// The rows that have only this user id.
+    blank: SkippedRows<String>,
+    /// The joiners who are not active in the system that exported them.
+    inactive: SkippedRows<InactivePerson>,
+    notes: Vec<Note>,
+    /// The warnings that the notes do not cover.
+    warnings: Vec<String>,
+}
 
-fn read_rows(file: Vec<u8>, encoding: &str, subject: Subject) -> Result<UploadedRows, ReadError> {
-    match subject {
-        Subject::Addresses => read_table(file, encoding, &subject::ADDRESSES),
-        Subject::Roles => read_table(file, encoding, &subject::ROLES),
-        Subject::Joiners => read_table(file, encoding, &subject::JOINERS),
-        Subject::Leavers => read_table(file, encoding, &subject::LEAVERS),
+impl UploadedRows {
+    pub(super) fn from_records(records: Vec<FileRow>) -> Self {
+        Self {
+            records,
+            ..Self::default()
+        }
+    }
+
+    /// Keeps one row more than a batch holds, which shows that the file has too many.
+    fn push(&mut self, record: FileRow) {
+        if record.is_blank() {
+            self.blank
+                .push(record.line, shorten(&cell(&record.values, 0)));
+        } else if self.records.len() <= BATCH_MAX {
+            self.records.push(record);
+        }
+    }
+}
+
+impl FileRow {
+    pub(super) fn new(line: u32, values: Row) -> Self {
+        Self {
+            line,
+            values,
+            problem: None,
+            doubt: None,
+        }
+    }
+
+    fn is_blank(&self) -> bool {
+        self.problem.is_none() && self.values.iter().skip(1).all(String::is_empty)
+    }
+}
+
+/// Rewrites a date, so that the preview shows it as it was understood.
+fn normalise_date(text: &mut String) {
+    if let Ok(date) = typed_text::date(text) {
+        *text = date.to_string();
     }
 }
 
@@ -234,42 +307,45 @@ fn read_table<const N: usize>(
     encoding: &str,
     layout: &Layout<N>,
 ) -> Result<UploadedRows, ReadError> {
-    let (mut records, mut blank) = (Vec::new(), BlankRows::default());
+    let mut rows = UploadedRows::default();
     let encoding = spreadsheet::parse_encoding(encoding).ok();
     let notes = spreadsheet::read_upload(file, encoding, layout, &mut |record| {
-        let mut record = FileRow {
-            line: record.line,
-            values: record.values.map(Option::unwrap_or_default).into(),
-            problem: record.problem,
-        };
-        // The preview then shows each date as it was understood.
-        for (value, column) in record.values.iter_mut().zip(&layout.columns) {
-            if column.name == subject::DATE_COLUMN
-                && let Ok(date) = typed_text::date(value)
-            {
-                *value = date.to_string();
+        let mut values: Row = record.values.map(Option::unwrap_or_default).into();
+        for (value, column) in values.iter_mut().zip(&layout.columns) {
+            if column.name == subject::DATE_COLUMN {
+                normalise_date(value);
             }
         }
-        if record.problem.is_none() && record.values.iter().skip(1).all(String::is_empty) {
-            blank.push(record.line, shorten(&cell(&record.values, 0)));
-        } else if records.len() <= BATCH_MAX {
-            records.push(record);
-        }
+        rows.push(FileRow {
+            problem: record.problem,
+            ..FileRow::new(record.line, values)
+        });
         Ok(())
     })?;
-    Ok((records, blank, notes))
+    Ok(UploadedRows { notes, ..rows })
 }
 
-async fn read_file(v: &Visit, subject: Subject) -> Result<UploadedRows, Failure> {
+async fn read_file(v: &Visit, login: &Login, subject: Subject) -> Result<UploadedRows, Failure> {
     let t = ConsoleTexts::get(v.language());
     let texts = subject.texts(t);
     let refused = |text: &str| Failure::field("file", text);
     let file = uploaded_file(v).ok_or_else(|| refused(t.no_file))?;
     let encoding = v.field("encoding").to_owned();
-    let read = tokio::task::spawn_blocking(move || read_rows(file, &encoding, subject)).await;
-    match read.map_err(|_| Failure::Internal("reading a file failed"))? {
-        Ok((records, ..)) if records.is_empty() => Err(refused(texts.no_rows)),
-        Ok((records, ..)) if records.len() > BATCH_MAX => Err(refused(texts.too_many_rows)),
+    let joiners = JoinerReader::new(login.participant_id(), v.zone().clone());
+    let read = tokio::task::spawn_blocking(move || match subject {
+        Subject::Addresses => read_table(file, &encoding, &subject::ADDRESSES),
+        Subject::Roles => read_table(file, &encoding, &subject::ROLES),
+        Subject::Joiners => joiners.read(t, file, &encoding),
+        Subject::Leavers => read_table(file, &encoding, &subject::LEAVERS),
+    });
+    match read
+        .await
+        .map_err(|_| Failure::Internal("reading a file failed"))?
+    {
+        Ok(read) if read.records.is_empty() && read.inactive.count == 0 => {
+            Err(refused(texts.no_rows))
+        }
+        Ok(read) if read.records.len() > BATCH_MAX => Err(refused(texts.too_many_rows)),
         Ok(read) => Ok(read),
         Err(error) => Err(refused(&explain(t, &texts, &error))),
     }
@@ -280,17 +356,36 @@ pub(super) async fn preview(
     v: &Visit,
     login: &Login,
     subject: Subject,
-    (records, blank, notes): UploadedRows,
+    uploaded: UploadedRows,
     reason: String,
 ) -> Reply {
     let t = ConsoleTexts::get(v.language());
+    let UploadedRows {
+        records,
+        blank,
+        inactive,
+        notes,
+        mut warnings,
+    } = uploaded;
     let rows = records.iter().map(|row| row.values.clone()).collect();
-    let (_, checks) = subject.send((v, login), rows, reason, true).await?;
+    let checks = if records.is_empty() {
+        // Nobody in the file is active, but only an administrator may see its preview.
+        super::accounts::administrator(v).await?;
+        Vec::new()
+    } else {
+        subject.send((v, login), rows, reason, true).await?.1
+    };
     let rows = records.iter().zip(checks);
     let mut rows: Vec<_> = rows
         .map(|(it, check)| PreviewRow::new(t, subject, it, check))
         .collect();
     leave_out_repeated_users(t, subject, &mut rows);
+    let expired = rows
+        .iter()
+        .filter(|row| row.outcome == RowOutcome::Inactive);
+    let inactive_count = inactive.count + expired.count();
+    let first = inactive.first.iter();
+    rows.extend(first.map(|(line, person)| PreviewRow::inactive(t, *line, person)));
     let first = blank.first.iter();
     rows.extend(first.map(|(line, id)| PreviewRow::blank(t, *line, id)));
     rows.sort_by_key(|row| row.outcome);
@@ -304,19 +399,32 @@ pub(super) async fn preview(
         .partition(|note| is_downloaded(subject, note));
     let omitted = omitted
         .into_iter()
+        .chain(
+            inactive
+                .later_lines()
+                .map(|lines| t.note_inactive_rows(&lines)),
+        )
         .chain(expected.iter().map(|note| t.note_columns(&items(note))))
         .chain(notes.iter().filter_map(|note| skipped_rows(t, note)));
+    let mut summary = (subject.texts(t).summary)(
+        t,
+        &with(RowOutcome::Problem).count().to_string(),
+        &skipped.to_string(),
+        &valid.len().to_string(),
+    );
+    if inactive_count > 0 {
+        summary = format!(
+            "{} {summary}",
+            t.inactive_summary(&inactive_count.to_string())
+        );
+    }
+    warnings.extend(notes.iter().filter_map(|note| warning(t, note)));
     let page = PreviewPage {
         v,
         t,
         texts: subject.texts(t),
-        summary: (subject.texts(t).summary)(
-            t,
-            &with(RowOutcome::Problem).count().to_string(),
-            &skipped.to_string(),
-            &valid.len().to_string(),
-        ),
-        warnings: notes.iter().filter_map(|note| warning(t, note)).collect(),
+        summary,
+        warnings,
         omitted: omitted.collect(),
         valid_count: valid.len(),
         shared: with(RowOutcome::Shared).count(),
@@ -428,8 +536,13 @@ mod tests {
             "{heading}\nU1,Ann,ann@firm.example,ann.lee,,\nU2,Bo,,bo,bo@firm.example,2027-06-30\n\
              ,,,,,\nnine@firm.example,Nine,9@firm.example,,,\n"
         );
-        let (rows, blank, notes) = read_rows(file.into(), "", Subject::Addresses).unwrap();
-        let values: Vec<_> = rows.iter().map(|row| row.values.join(" ")).collect();
+        let UploadedRows {
+            records,
+            blank,
+            notes,
+            ..
+        } = read_table(file.into(), "", &subject::ADDRESSES).unwrap();
+        let values: Vec<_> = records.iter().map(|row| row.values.join(" ")).collect();
         assert_eq!(
             values,
             ["U1 ann@firm.example", "nine@firm.example 9@firm.example"]
@@ -442,17 +555,5 @@ mod tests {
         assert_eq!(others.find_map(|note| warning(t, note)), None);
         let skipped = notes.iter().find_map(|note| skipped_rows(t, note));
         assert_eq!(skipped, Some(t.note_empty_rows("4")));
-    }
-
-    #[test]
-    fn login_names_of_joiners_are_ignored_with_a_warning() {
-        let file = "user_id,name,login_name\nU1,Ann,ann.lee\n";
-        let (.., notes) = read_rows(file.into(), "", Subject::Joiners).unwrap();
-        let t = ConsoleTexts::get(Language::english());
-        let mut others = notes
-            .iter()
-            .filter(|note| !is_downloaded(Subject::Joiners, note));
-        let text = others.find_map(|note| warning(t, note));
-        assert_eq!(text, Some(t.note_columns("\"login_name\"")));
     }
 }

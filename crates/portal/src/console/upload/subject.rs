@@ -12,24 +12,14 @@ use crate::i18n::ConsoleTexts;
 use crate::web::{Failure, Login, Visit};
 
 pub(super) const DATE_COLUMN: &str = "leaving_date";
+pub(super) const ID: Column = required("id", &["userid", "用戶識別碼"]);
 const USER_ID: Column = required("user_id", &["id", "用戶識別碼"]);
-const EMAIL: Column = required("email", &["emailaddress", "電郵地址"]);
-const ROLE: Column = required("role", &["roles", "角色"]);
+pub(super) const EMAIL: Column = required("email", &["emailaddress", "電郵地址"]);
+pub(super) const ROLE: Column = required("role", &["roles", "角色"]);
 const DATE: Column = required(DATE_COLUMN, &["lastday", "enddate", "離職日期"]);
 
-pub(super) const ADDRESSES: Layout<2> =
-    layout("users", [required("id", &["userid", "用戶識別碼"]), EMAIL]);
+pub(super) const ADDRESSES: Layout<2> = layout("users", [ID, EMAIL]);
 pub(super) const ROLES: Layout<2> = layout("roles", [USER_ID, ROLE]);
-pub(super) const JOINERS: Layout<5> = layout(
-    "joiners",
-    [
-        USER_ID,
-        required("name", &["fullname", "姓名"]),
-        optional(EMAIL),
-        optional(ROLE),
-        optional(DATE),
-    ],
-);
 pub(super) const LEAVERS: Layout<2> = layout("leavers", [USER_ID, DATE]);
 
 const fn required(name: &'static str, aliases: &'static [&'static str]) -> Column {
@@ -41,11 +31,6 @@ const fn required(name: &'static str, aliases: &'static [&'static str]) -> Colum
     }
 }
 
-const fn optional(mut column: Column) -> Column {
-    column.required = false;
-    column
-}
-
 const fn layout<const N: usize>(name: &'static str, columns: [Column; N]) -> Layout<N> {
     Layout {
         name,
@@ -54,6 +39,8 @@ const fn layout<const N: usize>(name: &'static str, columns: [Column; N]) -> Lay
         excluded_by: &[],
         rare: &[],
         mappings: Vec::new(),
+        stand_ins: &[],
+        watches: |_| false,
     }
 }
 
@@ -214,7 +201,7 @@ pub(super) fn cell(row: &[String], column: usize) -> String {
     row.get(column).cloned().unwrap_or_default()
 }
 
-/// Reads a row of `JOINERS`.
+/// Reads a joiner's row: the id, the name, the address, the roles and the leaving date.
 pub(super) fn joiner(row: &[String]) -> NewAccount {
     let roles = cell(row, 3);
     let roles = roles.split(|c: char| c.is_whitespace() || ",;，；、".contains(c));

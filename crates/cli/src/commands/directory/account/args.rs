@@ -51,16 +51,22 @@ pub enum Account {
 /// Flags of `account import`.
 #[derive(Debug, Clone, Args)]
 pub struct Import {
-    /// The accounts, as CSV, .xlsx, or the file or folder of Keycloak's export. A file has at most
-    /// 512 MiB. Columns: participant,id,class,name and optionally email, card, card_password_phc,
-    /// roles, status, leaving_date, login_name, sub, password_hash and totp_secret.
+    /// The accounts, as CSV, .xlsx, JSON lines, or the file or folder of Keycloak's export. A file
+    /// has at most 512 MiB. Columns: participant,id,class,name and optionally email, card,
+    /// card_password_phc, roles, status, leaving_date, login_name, sub, password_hash and
+    /// totp_secret.
     pub accounts: PathBuf,
-    /// The firm of all accounts, for an export of Keycloak, Active Directory or Entra.
+    /// The firm of all accounts, for an export of Keycloak, Active Directory, Entra, Okta, Auth0
+    /// or Google Workspace.
     #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
     pub participant: Option<String>,
-    /// Read a column from under another header, or ignore it if HEADER is empty. Can be repeated.
+    /// Read a column from under another header, or ignore it if HEADER is empty. A status that
+    /// marks somebody as not active is never ignored. Can be repeated.
     #[arg(long, value_name = "COLUMN=HEADER", value_parser = import_files::parse_mapping)]
     pub column: Vec<import_files::spreadsheet::Mapping>,
+    /// The realm to read, if Keycloak's export has several.
+    #[arg(long, value_name = "NAME")]
+    pub realm: Option<String>,
     /// The host of Keycloak's login page, if the realm names no RP ID for its passkeys.
     #[arg(long, value_name = "HOST")]
     pub passkey_rp_id: Option<String>,

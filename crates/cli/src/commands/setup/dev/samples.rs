@@ -360,11 +360,9 @@ fn read_import(
     output: Output,
 ) -> Result<Vec<AccountRow>, Failure> {
     // Another system's export names no participant. Keycloak's passkeys work only at its own host.
-    let is_keycloak = path.is_dir() || path.extension().is_some_and(|ending| ending == "json");
-    let no_passkeys = import_files::parse_mapping("passkeys=").ok();
     let options = AccountOptions {
         participant: Some(FIRM.to_owned()),
-        columns: no_passkeys.into_iter().filter(|_| is_keycloak).collect(),
+        drops_passkeys: true,
         ..AccountOptions::default()
     };
     let mut files = ImportFiles::read(Source::new(path), None)
@@ -381,6 +379,9 @@ fn read_import(
     }
     for note in &files.notes {
         output.note(note);
+    }
+    for warning in &files.warnings {
+        output.note(&format!("WARNING: {warning}"));
     }
     for finding in &files.findings {
         output.note(&finding.to_string());

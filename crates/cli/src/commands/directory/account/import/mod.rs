@@ -57,6 +57,8 @@ fn read_files(flags: &Import, output: Output) -> Result<ImportFiles, Failure> {
         participant: flags.participant.clone(),
         columns: flags.column.clone(),
         passkey_rp_id: flags.passkey_rp_id.clone(),
+        drops_passkeys: false,
+        realm: flags.realm.clone(),
         realm_roles: flags.realm_roles.clone(),
         role_mappings: flags.map_role.clone(),
         excluded: flags.exclude.clone(),

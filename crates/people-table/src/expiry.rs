@@ -3,8 +3,6 @@
 //! A leaving date is the last local day that ends no later than the expiry. It does not depend on
 //! the present time, so both operators sign the same rows; the nodes decide whether it is over.
 
-use domain::UnixMs;
-use domain::schedule::calendar::{Day, Zone};
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::Offset;
@@ -26,7 +24,7 @@ const ROUNDED: &str = "is a number that a spreadsheet has rounded; export the fi
 
 /// The meaning of a column's date and time, if it names no time zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Clock {
+pub enum Clock {
     /// Access ends at this local time.
     Local,
     /// Access ends at this time, which is UTC unless the exporter has converted it.
@@ -37,7 +35,7 @@ pub(super) enum Clock {
 
 /// The end of a person's access in the source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Expiry {
+pub enum Expiry {
     /// An exact time.
     At(Timestamp),
     /// A time without a zone.
@@ -89,21 +87,19 @@ impl Expiry {
         (Offset::UTC.to_datetime(at).year() < NEVER_YEAR).then_some(Self::At(at))
     }
 
-    /// Returns the last day with access, or `None` if it is too long ago to store.
-    pub(super) fn last_day(self, zone: &Zone) -> Option<Day> {
-        let before = |at: Timestamp| {
-            let at = UnixMs(u64::try_from(at.as_millisecond()).ok()?);
-            zone.day_of(at)?.yesterday()
-        };
+    /// Returns the last day with access, or `None` if it is too long ago to store. `day_of` returns
+    /// the day of a time in the cluster's zone.
+    pub fn last_day(self, day_of: impl Fn(Timestamp) -> Option<Date>) -> Option<Date> {
+        let before = |at: Timestamp| day_of(at)?.yesterday().ok();
         let day = match self {
             Self::At(at) => before(at)?,
-            Self::Civil(Clock::LastDay, at) => Day(at.date()),
-            Self::Civil(Clock::Local, at) => Day(at.date()).yesterday()?,
+            Self::Civil(Clock::LastDay, at) => at.date(),
+            Self::Civil(Clock::Local, at) => at.date().yesterday().ok()?,
             Self::Civil(Clock::UtcOrLocal, at) => {
-                let local = Day(at.date()).yesterday()?;
+                let local = at.date().yesterday().ok()?;
                 before(Offset::UTC.to_timestamp(at).ok()?)?.min(local)
             }
-            Self::Ambiguous(later) => Day(later),
+            Self::Ambiguous(later) => later,
         };
         (day.year() > 1970).then_some(day)
     }

@@ -1,4 +1,4 @@
-//! Remembers the rows of an upload that have only a user id, so that the preview can name them.
+//! Remembers the rows of an upload that are skipped, so that the preview can name them.
 //!
 //! A downloaded list can have 50,000 of them. The first ones get a row in the preview, and the rest
 //! are named by ranges of line numbers.
@@ -8,20 +8,20 @@ const LISTED_MAX: usize = 100;
 const RANGES_MAX: usize = 2_000;
 
 #[derive(Default)]
-pub(in crate::console) struct BlankRows {
+pub(super) struct SkippedRows<T> {
     pub(super) count: usize,
-    /// The line and the user id of the first ones.
-    pub(super) first: Vec<(u32, String)>,
+    /// The line and the contents of the first ones.
+    pub(super) first: Vec<(u32, T)>,
     /// The first and the last line of each later run.
     later: Vec<(u32, u32)>,
     is_truncated: bool,
 }
 
-impl BlankRows {
-    pub(super) fn push(&mut self, line: u32, user_id: String) {
+impl<T> SkippedRows<T> {
+    pub(super) fn push(&mut self, line: u32, row: T) {
         self.count += 1;
         if self.first.len() < LISTED_MAX {
-            self.first.push((line, user_id));
+            self.first.push((line, row));
         } else if let Some(run) = self.later.last_mut().filter(|run| run.1 + 1 == line) {
             run.1 = line;
         } else if self.later.len() < RANGES_MAX {
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn rows_beyond_the_table_are_named_by_ranges() {
-        let mut blank = BlankRows::default();
+        let mut blank = SkippedRows::default();
         for line in (2..=340).chain([342]) {
             blank.push(line, format!("U{line}"));
         }
