@@ -12,6 +12,9 @@ use super::{machines, user_list};
 use crate::i18n::{ConsoleTexts, ListTexts};
 use crate::web::{Failure, Login, Reply, Visit, format};
 
+/// The name of a claim, which no language translates.
+const SUB: &str = "sub";
+
 /// A time that may be absent. A spreadsheet sorts an empty cell better than a dash.
 fn time_cell(v: &Visit, at: Option<prost_types::Timestamp>) -> String {
     at.map(|at| v.time(Some(at))).unwrap_or_default()
@@ -63,7 +66,7 @@ pub(super) async fn users(v: Visit) -> Reply {
         t.passkey,
         t.roles,
     ];
-    let mut csv = Csv::new(&[&headings[..], &last_headings(t)].concat());
+    let mut csv = Csv::new(&[&headings[..], &last_headings(t), &[SUB]].concat());
     for_each_found(&v, &login, user_list::search(&v, &login), |account| {
         let row = UserRow::new(&v, t, account);
         let cells: [&str; 7] = [
@@ -81,7 +84,7 @@ pub(super) async fn users(v: Visit) -> Reply {
         ];
         csv.push_user(
             &account.user_id,
-            &[&cells[..], &last_cells(account)].concat(),
+            &[&cells[..], &last_cells(account), &[account.sub.as_str()]].concat(),
         );
     })
     .await?;

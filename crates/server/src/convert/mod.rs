@@ -475,6 +475,7 @@ pub fn account(state: &State, stored: &Account) -> account::Account {
         leaving_date: text_or_empty(stored.leaving.as_ref().map(|date| date.day)),
         login_name: text_or_empty(stored.login_name()),
         second_login_name: text_or_empty(stored.second_login_name()),
+        sub: domain::sso::subject::SubjectId::from_account(state, stored).to_string(),
         credentials_import_time: stored
             .transfer
             .as_ref()

@@ -86,6 +86,16 @@ async fn upload_leaver_by_login_name(site: &Site, maker: &Browser, checker: &Bro
         page.assert_has("nine@firm.example");
         page.assert_has("2027-06-30");
     }
+    let users = maker.get("/dms/users.csv?q=nine%40firm.example").await.body;
+    let (heading, row) = users.trim_end().split_once("\r\n").unwrap();
+    let (known, sub) = row.rsplit_once(',').unwrap();
+    assert!(heading.ends_with(",Roles,Login name,Second login name,Leaving date,sub"));
+    assert!(known.ends_with("\"nine@firm.example\",\"\",\"2027-06-30\""));
+    assert!(domain::sso::subject::SubjectId::parse(sub.trim_matches('"')).is_some());
+    let edited = users.replace("2027-06-30", "2027-07-31");
+    upload_at(maker, "/dms/requests/upload?for=leavers", &edited)
+        .await
+        .assert_has("Ready to submit: 1.");
     let people = maker
         .get("/dms/audit/access.csv?view=people&incomplete=yes")
         .await;

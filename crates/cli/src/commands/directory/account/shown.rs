@@ -23,6 +23,7 @@ const SMARTCARD_ONLY: &str = "smartcard only";
 pub(super) struct Row {
     account: String,
     user_id: String,
+    sub: Option<String>,
     title: String,
     class: &'static str,
     status: &'static str,
@@ -68,6 +69,7 @@ pub(super) fn row(account: &Account) -> Row {
     Row {
         account: account.name.clone(),
         user_id: account.user_id.clone(),
+        sub: Some(account.sub.clone()).filter(|sub| !sub.is_empty()),
         title: account.title.clone(),
         class: match account.account_class() {
             AccountClass::User => "user",
@@ -116,7 +118,12 @@ pub(super) fn row(account: &Account) -> Row {
 }
 
 fn table(rows: &[Row]) -> Table {
-    worded_table(rows, Wording::ForPeople)
+    let headings = headings(Wording::ForPeople);
+    let mut table = Table::new(&headings.each_ref().map(String::as_str));
+    for row in rows {
+        table.row(cells(row, Wording::ForPeople));
+    }
+    table
 }
 
 fn stage(row: &Row, wording: Wording) -> String {
@@ -135,8 +142,8 @@ fn stage(row: &Row, wording: Wording) -> String {
     format!("{stage}, {}", wording.apply(&remark))
 }
 
-fn worded_table(rows: &[Row], wording: Wording) -> Table {
-    let mut table = Table::new(&[
+fn headings(wording: Wording) -> [String; 8] {
+    [
         "ACCOUNT",
         "NAME",
         "STATUS",
@@ -145,18 +152,45 @@ fn worded_table(rows: &[Row], wording: Wording) -> Table {
         &wording.apply("CHANNEL"),
         "CARD",
         "LAST LOGIN",
-    ]);
+    ]
+    .map(str::to_owned)
+}
+
+fn cells(row: &Row, wording: Wording) -> [String; 8] {
+    [
+        row.account.clone(),
+        or_dash(&row.title).to_owned(),
+        row.status.to_owned(),
+        stage(row, wording),
+        or_dash(&row.email).to_owned(),
+        row.channel.to_owned(),
+        if row.has_card { "yes" } else { "no" }.to_owned(),
+        row.last_login.clone(),
+    ]
+}
+
+/// The table of `account list`. `account show` prints its last columns below its own table.
+fn list_table(rows: &[Row], wording: Wording) -> Table {
+    let first = headings(wording);
+    let last = [
+        "SUB",
+        "LOGIN NAME",
+        "SECOND LOGIN NAME",
+        "LEAVING DATE",
+        "ROLES",
+    ];
+    let mut table = Table::new(&[&first.each_ref().map(String::as_str)[..], &last].concat());
     for row in rows {
-        table.row([
-            row.account.clone(),
-            or_dash(&row.title).to_owned(),
-            row.status.to_owned(),
-            stage(row, wording),
-            or_dash(&row.email).to_owned(),
-            row.channel.to_owned(),
-            if row.has_card { "yes" } else { "no" }.to_owned(),
-            row.last_login.clone(),
-        ]);
+        let roles = row.roles.join(" ");
+        let last = [
+            row.sub.as_deref(),
+            row.login_name.as_deref(),
+            row.second_login_name.as_deref(),
+            row.leaving_date.as_deref(),
+            Some(roles.as_str()),
+        ];
+        let last = last.map(|cell| or_dash(cell.unwrap_or_default()).to_owned());
+        table.row(cells(row, wording).into_iter().chain(last));
     }
     table
 }
@@ -258,6 +292,9 @@ pub(super) async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
         if !row.roles.is_empty() {
             text.push_str(&format!("\nroles: {}", row.roles.join(" ")));
         }
+        if let Some(sub) = &row.sub {
+            text.push_str(&format!("\nsub: {sub}"));
+        }
         if let Some(name) = &row.login_name {
             text.push_str(&format!("\nlogin name: {name}"));
         }
@@ -314,7 +351,7 @@ pub(super) async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     };
     let parent = parent(flags.participant.as_deref());
     let convert = |account| row(&account);
-    let table = |rows: &[Row]| worded_table(rows, Wording::for_output(output));
+    let table = |rows: &[Row]| list_table(rows, Wording::for_output(output));
     print_all(&node, &parent, filter, output, convert, table).await
 }
 
@@ -374,7 +411,7 @@ mod tests {
             reset: Reset::Channel.into(),
             ..Account::default()
         };
-        let csv = worded_table(&[row(&account)], Wording::Released)
+        let csv = list_table(&[row(&account)], Wording::Released)
             .csv()
             .unwrap();
         assert!(csv.contains(",CHANNEL,") && csv.contains("2FA only, channel reset"));
