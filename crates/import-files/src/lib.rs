@@ -26,6 +26,7 @@ use proto::admin::v1::{AccountRow, ParticipantRow};
 
 use crate::spreadsheet::{Column, Layout, Note, NoteKind, ReadError, Source};
 pub use columns::{AccountOptions, parse_mapping};
+pub use keycloak::BUILT_IN_CLIENTS as KEYCLOAK_CLIENTS;
 use people::People;
 pub use person::{Finding, FindingKind, derived_id};
 pub use role_mapping::RoleMapping;

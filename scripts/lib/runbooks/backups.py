@@ -8,6 +8,17 @@ from .site import EAST, WEST, Site
 from .stage import Follow, create_cluster, register_script, scene
 
 REALM = Path(__file__).parents[3] / "crates/import-files/tests/fixtures/keycloak-26.json"
+# Nobody has its private key.
+RECIPIENT = "age1wpwa8n3a8n3lhp5wyetmv2w5dp3xnzznag82h4p98hsvpsjc0gzsrydmv0"
+HASH = "$argon2id$v=19$m=19456,t=2,p=1$3YFkyh3ST58talVA09qCfA$XZA9+j8JgGbLz0ME+ojMaTK18MD3/WFM+V5zdl4LUKE"
+APP = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ"
+LEAVERS = f"""\
+participant,id,class,name,login_name,roles,leaving_date,password_hash,totp_secret,card,card_password_phc
+C00001,ANN,user,Ann Lee,ann.lee,payments/dealer,,"{HASH}",{APP},,
+C00001,BEN,user,Ben Ho,,payments/dealer,,"{HASH}",{APP},,
+C00001,EVA,user,Eva Ng,,,2099-06-30,"{HASH}",{APP},,
+C00001,KIM,user,Kim Lau,,,,,,K100000011,"{HASH}"
+"""
 
 
 @scene("backup", at="2030-06-08 09:00")
@@ -88,3 +99,20 @@ def backup_is_rehearsed(site: Site, follow: Follow) -> None:
     run_jobs(suspend=True)
     follow("Run it")
     follow("Verify")
+
+
+@scene("leave")
+def firm_moves_out(site: Site, follow: Follow) -> None:
+    create_cluster(site, nodes=1)
+    site.approve(
+        "application register payments --issuer https://login.example.com --role dealer --require-role "
+        "--redirect-uri https://payments.example.com/callback --reason set-up"
+    )
+    site.write("people.csv", LEAVERS)
+    site.approve("account import people.csv")
+    site.write("exit.pub", RECIPIENT)
+    shutil.copy(site.folder / "cluster/nodes/1/keys.toml", site.folder)
+    follow("Steps", through="backup take")
+    site.cli("account stolen BEN --reason phished")
+    follow("Steps")
+    follow("Another product")

@@ -95,6 +95,12 @@ impl App {
         self.parameters == Parameters::default()
     }
 
+    /// Returns the seed and its parameters, for an export to another system.
+    #[must_use]
+    pub fn parts(&self) -> (&Seed, Parameters) {
+        (&self.seed, self.parameters)
+    }
+
     /// Computes the code that the app shows at a time step.
     ///
     /// # Errors

@@ -6,6 +6,7 @@
 pub mod breached;
 pub mod foreign;
 pub mod phc;
+pub mod portable;
 pub mod rules;
 
 use argon2::{Algorithm, Argon2, Block, Version};
@@ -15,6 +16,7 @@ use zeroize::Zeroizing;
 use crate::entropy::Entropy;
 use crate::password::foreign::{ForeignHash, HashError};
 use crate::password::phc::{HASH_BYTES, NativeHash, Params, SALT_BYTES};
+use crate::password::portable::{PortableHash, PortableScheme};
 use crate::secret::Password;
 
 /// An error while hashing. A wrong password is not an error; it gives [`Verdict::Wrong`].
@@ -109,6 +111,25 @@ impl Verifier {
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         self.text.as_bytes()
+    }
+
+    /// Returns the hash's fields, for an export. `None` for bcrypt and salted SHA.
+    #[must_use]
+    pub fn portable(&self) -> Option<PortableHash<'_>> {
+        match &self.hash {
+            ParsedHash::Native(parts) => Some(PortableHash {
+                scheme: PortableScheme::Argon2 {
+                    variant: Algorithm::Argon2id.as_str(),
+                    version: Version::V0x13.into(),
+                    memory_kib: parts.params.memory_kib(),
+                    passes: parts.params.passes(),
+                    lanes: parts.params.lanes(),
+                },
+                salt: &parts.salt,
+                hash: &parts.hash,
+            }),
+            ParsedHash::Foreign(hash) => hash.portable(),
+        }
     }
 
     /// Whether this is an imported hash in another system's format, which release 0.1.0 cannot

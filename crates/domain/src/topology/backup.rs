@@ -372,6 +372,14 @@ pub(crate) fn begin(
     effect
 }
 
+/// Gives a backup's state the time, the rules and the holds with which a cluster that is restored at
+/// `now` would start. No cluster can start from the result; it is only for reading.
+pub fn preview_restore(state: &mut State, backup: &Backup, now: UnixMs) {
+    state.header.clock = state.header.clock.max(now);
+    super::cluster::set_rules(state, crate::state::RULES_VERSION);
+    crate::removal::ledger::begin_restore(state, backup);
+}
+
 /// Ends the sessions that were open in the backup. A session at the primary continues if it is
 /// still within its hours.
 fn end_sessions(state: &mut State, context: &Context<'_>) -> Vec<Event> {

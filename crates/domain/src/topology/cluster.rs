@@ -543,7 +543,7 @@ pub(crate) fn put_policy(state: &mut State, policy: &Policy) {
 }
 
 /// Raises the rules version, and converts the state where the new rules need that.
-fn set_rules(state: &mut State, to: u32) -> Vec<Event> {
+pub(super) fn set_rules(state: &mut State, to: u32) -> Vec<Event> {
     let had_ledger = state.rules().holds_removals();
     let had_facts = state.rules().keeps_lasting_removals();
     let had_usage = state.rules().suspends_unused_accounts();

@@ -48,7 +48,8 @@ const OPTIONAL: [&str; 7] = [
     "email_verified",
     "second_login_name",
 ];
-const BUILT_IN_CLIENTS: [&str; 6] = [
+/// The clients that Keycloak creates in every realm.
+pub const BUILT_IN_CLIENTS: [&str; 6] = [
     "account",
     "account-console",
     "admin-cli",

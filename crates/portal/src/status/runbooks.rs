@@ -38,6 +38,7 @@ const PAGES: &[(&str, &str)] = pages![
     "runbooks/expired-certificates.md",
     "runbooks/incident.md",
     "runbooks/keycloak.md",
+    "runbooks/leave.md",
     "runbooks/lost-hsm.md",
     "runbooks/move.md",
     "runbooks/nodes.md",

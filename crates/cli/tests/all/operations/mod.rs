@@ -3,6 +3,7 @@
 pub(crate) mod addresses;
 pub(crate) mod backup;
 pub(crate) mod kubernetes;
+pub(crate) mod leaving;
 pub(crate) mod nodes;
 pub(crate) mod power_cuts;
 pub(crate) mod rollback;

@@ -14,6 +14,7 @@ use zeroize::Zeroizing;
 
 use crate::digest::copy_prefix;
 use crate::password::phc::{Params, TEXT_BYTES_MAX};
+use crate::password::portable::{PortableHash, PortableScheme};
 use crate::password::{self, Memory};
 
 mod parse;
@@ -111,6 +112,28 @@ pub fn shorten_pbkdf2(text: &str) -> Option<Zeroizing<String>> {
 }
 
 impl ForeignHash {
+    pub(crate) fn portable(&self) -> Option<PortableHash<'_>> {
+        let scheme = match &self.scheme {
+            Scheme::Argon2(algorithm, version, params) => PortableScheme::Argon2 {
+                variant: algorithm.as_str(),
+                version: (*version).into(),
+                memory_kib: params.m_cost(),
+                passes: params.t_cost(),
+                lanes: params.p_cost(),
+            },
+            Scheme::Pbkdf2(function, iterations) => PortableScheme::Pbkdf2 {
+                digest: function.name,
+                iterations: iterations.get(),
+            },
+            Scheme::Bcrypt { .. } | Scheme::SaltedDigest(_) => return None,
+        };
+        Some(PortableHash {
+            scheme,
+            salt: &self.salt,
+            hash: &self.hash,
+        })
+    }
+
     /// For PBKDF2, the iterations of one check, summed over the blocks of the output.
     pub(crate) fn pbkdf2_cost(&self) -> Option<u64> {
         let Scheme::Pbkdf2(function, iterations) = self.scheme else {

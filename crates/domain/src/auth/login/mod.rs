@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+pub mod barrier;
 mod command;
 mod mail_limit;
 mod passwordless;

@@ -18,7 +18,7 @@ use domain::{
 
 const SIX_DAYS: u64 = 6 * 24 * HOUR;
 
-pub(super) fn take_backup(world: &mut World) -> Backup {
+pub(crate) fn take_backup(world: &mut World) -> Backup {
     let id = BackupId(world.next_id());
     let command = Command::Cluster(cluster::Command::BackUp {
         id,

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::builder::ArgPredicate;
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
 use crate::args::{Change, Connection, MaybeConnection};
 use crate::commands::cluster::key::args::UnwrapWith;
@@ -38,6 +38,13 @@ pub enum Backup {
              --by alice --reason \"both centres lost\""
     )]
     Restore(Box<Restore>),
+    /// Write a backup's people and their credentials for Keycloak: one encrypted realm for each firm.
+    /// It needs no cluster.
+    #[command(
+        after_help = "Example:\n  tidemark backup export monday.backup --keys keys.toml --audit monday.audit \
+             --recipient \"$(cat exit.pub)\" --out realms"
+    )]
+    Export(Export),
 }
 
 /// Flags of `backup take`.
@@ -95,6 +102,32 @@ pub struct Recover {
     pub audit: Vec<PathBuf>,
     #[command(flatten)]
     pub change: Change,
+}
+
+/// Flags of `backup export`.
+#[derive(Debug, Clone, Args)]
+#[command(group(ArgGroup::new("trail").required(true).args(["audit", "without_audit"])))]
+pub struct Export {
+    /// The backup file.
+    pub file: PathBuf,
+    /// The cluster's key file.
+    #[arg(long, value_name = "FILE")]
+    pub keys: PathBuf,
+    #[command(flatten)]
+    pub key_source: UnwrapWith,
+    /// The cluster's folder of archives, or an archive, audit export or audit feed file. Access that
+    /// was removed after the backup is left out. Repeatable, in any order.
+    #[arg(long, value_name = "PATH")]
+    pub audit: Vec<PathBuf>,
+    /// Accept that access which was removed after the backup works again in Keycloak.
+    #[arg(long)]
+    pub without_audit: bool,
+    /// The public key to encrypt to, as age-keygen prints it.
+    #[arg(long, value_name = "KEY")]
+    pub recipient: String,
+    /// The directory to create, with a file FIRM-realm.json.age for each firm. It must not exist.
+    #[arg(long, value_name = "DIR")]
+    pub out: PathBuf,
 }
 
 /// Flags of `backup show`.

@@ -21,6 +21,7 @@ use crate::render::{Output, local_time};
 pub mod args;
 mod download;
 pub(crate) mod drill;
+mod export;
 mod file;
 mod keys;
 mod piped;
@@ -45,6 +46,7 @@ pub async fn run(flags: &Flags, output: Output) -> Result<(), Failure> {
         }
         Flags::Show(flags) => show(flags, output),
         Flags::Restore(flags) => restore::run(flags, output),
+        Flags::Export(flags) => export::run(flags, output),
     }
 }
 

@@ -8,6 +8,7 @@ use domain::access::registration::{CallerId, OPERATORS_MIN, restore};
 use domain::audit::RepeatReason;
 use domain::removal::ledger::{self, Cause, ITEMS_MAX};
 use domain::removal::{AccessTarget, MustRepeat, Removal, hold};
+use domain::topology::backup;
 use domain::{OperatorId, State, UnixMs};
 use evidence::export::dropped::{
     DroppedRemovals, KnownChain, TrailError, TrailReader, unsettled_branches,
@@ -42,12 +43,9 @@ impl LaterRemovals {
         plan: &Plan,
         by: &OperatorId,
     ) -> Result<Self, Failure> {
-        let found = read(trails, opened, keyring)?;
+        let mut found = read(trails, opened, keyring)?;
+        let mut items = take_items(&mut found);
         let (mut warnings, covered_until) = (found.warnings, found.covered_until);
-        // Whoever restores has the key file and could sign anything, so unsigned records count.
-        let mut items = found.signed;
-        items.extend(found.unsigned);
-        items.sort_by_key(|item| (item.sequence, item.at));
         let from_trails = items.clone();
         let trail_warnings = warnings.clone();
         let mut state = State::clone(&opened.state);
@@ -81,20 +79,7 @@ impl LaterRemovals {
                 .iter()
                 .map(|id| format!("{id} lost its access, so its new certificate starts on hold")),
         );
-        let from = plan
-            .calendar
-            .zone
-            .format(covered_until.max(opened.backup.clock));
-        let remedy = match trails.first() {
-            Some(_) => "the trail does not prove that nothing else was removed",
-            None => "pass the old cluster's archives, audit export or feed with --audit FILE",
-        };
-        warnings.push(format!(
-            "access that was removed after {from} may work again: {remedy}"
-        ));
-        if let Some(session) = state.active_branch() {
-            warnings.push(format!("the backup was taken during {session}: access that was removed in that session works again, even from before the backup, unless --audit has its rollover, the feed, or the export of its branch"));
-        }
+        warnings.extend(gap_warnings(trails, opened, covered_until));
         let count = items.len();
         if !trails.is_empty() || count > 0 {
             ledger::preload(&mut state, &opened.backup, items, covered_until);
@@ -108,6 +93,55 @@ impl LaterRemovals {
             warnings,
         })
     }
+
+    /// Reads the trails, and places their holds at once, for a command that starts no cluster.
+    /// Without `now`, the time is that of the last record.
+    pub(super) fn preview(
+        trails: &[PathBuf],
+        opened: &VerifiedBackup,
+        keyring: &Keyring,
+        now: Option<UnixMs>,
+    ) -> Result<Self, Failure> {
+        let mut found = read(trails, opened, keyring)?;
+        let items = take_items(&mut found);
+        let (mut warnings, covered_until) = (found.warnings, found.covered_until);
+        warnings.extend(gap_warnings(trails, opened, covered_until));
+        let known = items.iter().map(|item| item.at).chain(now);
+        let (now, count) = (known.fold(covered_until, Ord::max), items.len());
+        let mut state = State::clone(&opened.state);
+        ledger::preload(&mut state, &opened.backup, items, covered_until);
+        backup::preview_restore(&mut state, &opened.backup, now);
+        Ok(Self {
+            state,
+            count,
+            warnings,
+        })
+    }
+}
+
+/// Whoever restores has the key file and could sign anything, so unsigned records count.
+fn take_items(found: &mut DroppedRemovals) -> Vec<MustRepeat> {
+    let mut items = std::mem::take(&mut found.signed);
+    items.append(&mut found.unsigned);
+    items.sort_by_key(|item| (item.sequence, item.at));
+    items
+}
+
+/// Warns of the removals that the trails cannot show.
+fn gap_warnings(trails: &[PathBuf], opened: &VerifiedBackup, covered_until: UnixMs) -> Vec<String> {
+    let zone = &opened.state.calendar().zone;
+    let from = zone.format(covered_until.max(opened.backup.clock));
+    let remedy = match trails.first() {
+        Some(_) => "the trail does not prove that nothing else was removed",
+        None => "pass the old cluster's archives, audit export or feed with --audit FILE",
+    };
+    let mut warnings = vec![format!(
+        "access that was removed after {from} may work again: {remedy}"
+    )];
+    if let Some(session) = opened.state.active_branch() {
+        warnings.push(format!("the backup was taken during {session}: access that was removed in that session works again, even from before the backup, unless --audit has its rollover, the feed, or the export of its branch"));
+    }
+    warnings
 }
 
 fn read(

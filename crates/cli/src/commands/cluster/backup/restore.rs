@@ -30,7 +30,7 @@ use crate::exit::{Failure, file_failure};
 use crate::render::Output;
 
 /// By how much this machine's clock may be behind the backup's.
-const BEHIND_MS_MAX: u64 = 2_000;
+pub(super) const BEHIND_MS_MAX: u64 = 2_000;
 
 pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
     if flags.init.exists() {
@@ -487,11 +487,11 @@ fn registered(state: &State, name: fn(&Registration) -> Option<String>) -> Vec<S
     live.filter_map(name).collect()
 }
 
-/// Writes the cluster under a temporary name, fsyncs it, and renames it.
-fn write(
+/// Writes a directory under a temporary name, fsyncs it, and renames it.
+pub(super) fn write<T>(
     folder: &Path,
-    fill: impl FnOnce(&Path) -> Result<ClusterId, Failure>,
-) -> Result<ClusterId, Failure> {
+    fill: impl FnOnce(&Path) -> Result<T, Failure>,
+) -> Result<T, Failure> {
     // Drop a trailing slash, which would put the temporary name inside the directory.
     let folder = std::path::absolute(folder)
         .map_err(|error| file_failure("make", folder, &error))?

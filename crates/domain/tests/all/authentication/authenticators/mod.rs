@@ -2,6 +2,7 @@
 //! as the server.
 
 mod allow_list;
+mod barrier;
 mod forgotten;
 mod from_backup;
 mod help_desk;
