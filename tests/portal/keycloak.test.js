@@ -1,14 +1,19 @@
 // People enrol in a real Keycloak, and log in to tidemark with the same credentials, as in docs/runbooks/keycloak.md.
+// Then other people go the opposite way, as in docs/runbooks/leave.md.
 
 import assert from "node:assert/strict";
+import { argon2Sync, createHash, pbkdf2Sync } from "node:crypto";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { after, describe, test } from "node:test";
 import { Keycloak, ODD_PEOPLE } from "./clients/keycloak.js";
 import { startOpenidClient } from "./clients/libraries.js";
 import { clientSuite, needs } from "./clients/suite.js";
+import { REAL_CLOCK } from "./support/clock.js";
+import { Authenticator } from "./support/codes.js";
 import { HOST, HOST_NAMES, PORTAL } from "./support/deployment.js";
 import { Devices } from "./support/passkeys.js";
-import { until } from "./support/process.js";
+import { chan, wong } from "./support/people.js";
+import { run, until } from "./support/process.js";
 
 const RP_ID = HOST_NAMES[0];
 const LOGIN = "/login?option=ccms-otp-reports";
@@ -135,6 +140,118 @@ describe("Keycloak", needs("keycloak"), () => {
       await tab.submit({ new_password: ann.password, repeat_password: ann.password });
       assert.equal(await payments.logIn(visitor), ann.sub);
       await tab.goto("/account?lang=zh-Hant");
+    });
+  });
+});
+
+const SEED = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ";
+const PASSWORD = "tide pools at seven";
+const SALT = Buffer.from("sixteen  bytes !");
+const base64 = (bytes) => bytes.toString("base64").replaceAll("=", "");
+const pbkdf2 = (digest, length) => `$pbkdf2-${digest}$i=1000$${base64(SALT)}$${base64(pbkdf2Sync(PASSWORD, SALT, 1000, length, digest))}`;
+const ARGON2I = argon2Sync("argon2i", { message: PASSWORD, nonce: SALT, memory: 4096, passes: 3, parallelism: 2, tagLength: 24 });
+
+/** People whose imported hashes no login has replaced, by login name. */
+const HASHES = {
+  "Argon.Two": `$argon2i$v=19$m=4096,t=3,p=2$${base64(SALT)}$${base64(ARGON2I)}`,
+  "sha.one": pbkdf2("sha1", 20),
+  "sha.two": pbkdf2("sha256", 32),
+  "sha.five": pbkdf2("sha512", 64),
+  "salted.sha": `{SSHA}${Buffer.concat([createHash("sha1").update(PASSWORD).update(SALT).digest(), SALT]).toString("base64")}`,
+  suspended: pbkdf2("sha256", 32),
+  stolen: pbkdf2("sha256", 32),
+};
+/** Each has two apps, so Keycloak must tell them apart. It asks for the first, which is not a standard one. */
+const imported = (name) => ({ name, password: PASSWORD, app: new Authenticator(`otpauth://totp/?secret=${SEED}&algorithm=SHA256&digits=8`, REAL_CLOCK) });
+
+describe("Keycloak and age", needs("keycloak", "age"), () => {
+  clientSuite("a firm moves out", ({ deployment, site, visit }) => {
+    const { folder } = deployment;
+    const keycloak = new Keycloak({ folder, host: HOST, name: RP_ID, port: 12590 });
+    const books = { id: "books", redirectUri: `${keycloak.origin}/realms/master` };
+    const FIRM = "C00001";
+    const administer = (method, path, body) => keycloak.administer(method, `/${FIRM}${path}`, body);
+    const logIn = (one) => keycloak.logIn(page, FIRM, books, { name: one.id, ...one });
+    let page, accounts, report;
+    const subOf = (name) => accounts.find((one) => [one.user_id, one.login_name].includes(name)).sub;
+    after(() => keycloak.server?.kill());
+
+    test("people log in to tidemark, whose list has the sub that applications see", async () => {
+      const payments = await startOpenidClient(site, "payments", ["--role", "dealer"]);
+      await site.register(["books", "--issuer", PORTAL, "--redirect-uri", books.redirectUri, "--reason", "test", "--role", "viewer", "--role", "closer"]);
+      const rows = Object.entries(HASHES).map(([name, hash], at) => `${FIRM},M${at},user,${name},${name},books/viewer,"${hash}",sha256:8:${SEED};${[...SEED].reverse().join("")}`);
+      writeFileSync(`${folder}/more.csv`, ["participant,id,class,name,login_name,roles,password_hash,totp_secret", ...rows].join("\n"));
+      await deployment.bothOperators(["account", "import", `${folder}/more.csv`]);
+      const visitor = await visit(chan);
+      await visitor.setUp({ channel: "app" });
+      await visitor.tab.goto("/?lang=zh-Hant");
+      await visitor.tab.goto("/?lang=en");
+      for (const role of ["books/viewer", "books/closer", "payments/dealer"]) await site.grantRole(chan, role);
+      ({ accounts } = JSON.parse((await deployment.tidemark(["account", "list", "--participant", FIRM, "--output", "json"])).stdout));
+      assert.equal(await payments.logIn(visitor), subOf(chan.id));
+    });
+
+    test("the export goes through age into Keycloak", async () => {
+      await deployment.tidemark(["account", "suspend", "suspended", "--reason", "test"]);
+      await deployment.tidemark(["backup", "take", "--out", `${folder}/last.backup`, "--reason", "test"]);
+      await deployment.tidemark(["account", "stolen", "stolen", "--reason", "test"]);
+      await deployment.tidemark(["audit", "export", `${folder}/last.audit`]);
+      await run("age-keygen", ["-o", `${folder}/exit.key`]);
+      const recipient = (await run("age-keygen", ["-y", `${folder}/exit.key`])).stdout;
+      const { stdout } = await run(process.env.TIDEMARK_BIN, [
+        ...["backup", "export", `${folder}/last.backup`, "--keys", `${deployment.cluster}/nodes/1/keys.toml`, "--audit", `${folder}/last.audit`],
+        ...["--recipient", recipient, "--out", `${folder}/realms`, "--output", "json"],
+      ]);
+      report = JSON.parse(stdout);
+      await keycloak.startEmpty();
+      for (const { realm, file, people } of report.realms) {
+        await keycloak.importEncrypted(`${folder}/realms/${file}`, `${folder}/exit.key`);
+        assert.equal(await keycloak.administer("GET", `/${realm}/users/count`), people);
+      }
+      assert.equal(report.realms.length, 3);
+      page = (await visit(chan, { scripts: true })).tab.page;
+    });
+
+    test("a client admits nobody until it is enabled", async () => {
+      assert.match((await logIn(chan)).refusal, /Client disabled/);
+      const [{ id }] = await administer("GET", "/clients?clientId=books");
+      await administer("PUT", `/clients/${id}`, { enabled: true });
+      books.secret = (await administer("POST", `/clients/${id}/client-secret`)).value;
+    });
+
+    test("people log in with the same password and app, and get the same sub and roles", async () => {
+      const claims = await logIn(chan);
+      assert.deepEqual([claims.refusal, claims.sub, claims.roles?.sort(), claims.name], [undefined, subOf(chan.id), ["closer", "viewer"], "Chan Tai Man"]);
+      for (const name of ["Argon.Two", "sha.one", "sha.two", "sha.five"]) {
+        const { refusal, sub, roles } = await logIn(imported(name));
+        assert.deepEqual([refusal, sub, roles], [undefined, subOf(name), ["viewer"]], name);
+      }
+    });
+
+    test("no password works alone, and nobody gets in who was shut out", async () => {
+      assert.match((await logIn({ ...chan, app: undefined })).refusal, /One-time code/);
+      assert.match((await logIn(wong)).refusal, /Invalid username or password/);
+      assert.match((await logIn({ id: "C00001U5", password: "kites above tai po" })).refusal, /Invalid username or password/);
+      assert.match((await logIn(imported("salted.sha"))).refusal, /Invalid username or password/);
+      assert.match((await logIn(imported("suspended"))).refusal, /Account is disabled/);
+      assert.equal((await administer("GET", `/users/${subOf("stolen")}`)).enabled, false);
+      assert.deepEqual(await administer("GET", `/users/${subOf("stolen")}/credentials`), []);
+    });
+
+    test("neither the mailbox nor the password grant is a way in", async () => {
+      await page.goto(`${keycloak.origin}/realms/${FIRM}/login-actions/reset-credentials?client_id=books`);
+      assert.match(await page.innerText("body"), /Reset Credential not allowed/);
+      for (const client of [{ client_id: "admin-cli" }, { client_id: books.id, client_secret: books.secret }]) {
+        const { name, password, app } = imported("sha.two");
+        const body = new URLSearchParams({ ...client, grant_type: "password", username: name, password, totp: await app.nextCode() });
+        const response = await fetch(`${keycloak.direct}/realms/${FIRM}/protocol/openid-connect/token`, { method: "POST", body });
+        assert.match((await response.json()).error, /^(invalid|unauthorized)_client$/);
+      }
+    });
+
+    test("a person who had mailed codes must add an app to their new password", async () => {
+      await administer("PUT", `/users/${subOf(wong.id)}/reset-password`, { type: "password", value: PASSWORD, temporary: false });
+      assert.match((await logIn({ id: wong.id, password: PASSWORD })).refusal, /Mobile Authenticator Setup/);
     });
   });
 });

@@ -1,7 +1,7 @@
-// A real Keycloak, in which people enrol through its own pages before their realm is exported.
+// A real Keycloak. People enrol through its own pages before their realm is exported, or log in after an import.
 
 import assert from "node:assert/strict";
-import { randomUUID } from "node:crypto";
+import { createHash, randomUUID } from "node:crypto";
 import { cpSync } from "node:fs";
 import { REAL_CLOCK } from "../support/clock.js";
 import { Authenticator } from "../support/codes.js";
@@ -70,8 +70,8 @@ export class Keycloak {
     };
   }
 
-  /** Starts a copy of the installation, with a realm in which everybody inherits `payments/dealer` from a parent group. */
-  async start(people) {
+  /** Starts a copy of the installation, without a realm. */
+  async startEmpty() {
     const { folder, env } = this;
     cpSync(`${process.env.PORTAL_KEYCLOAK}/server`, `${folder}/keycloak`, { recursive: true });
     await run(this.program, ["build", "--db=dev-file"], { env, timeout: SLOW_MS });
@@ -81,14 +81,21 @@ export class Keycloak {
       ...[`--https-certificate-file=${folder}/login.pem`, `--https-certificate-key-file=${folder}/login.key`],
     ];
     const isReady = (output) => output.includes("Listening on") && output.includes("Created temporary admin");
-    this.server = await Server.start(this.program, args, `${folder}/keycloak.log`, isReady, { env, deadlineMs: SLOW_MS });
+    // Killing the start script would leave Java running.
+    const options = { env, deadlineMs: SLOW_MS, stopSignal: "SIGTERM" };
+    this.server = await Server.start(this.program, args, `${folder}/keycloak.log`, isReady, options);
+  }
+
+  /** Starts with a realm in which everybody inherits `payments/dealer` from a parent group. */
+  async start(people) {
+    await this.startEmpty();
     const users = people.map(({ name, email, password, enrols }) => ({
       ...{ username: name, email, emailVerified: true, firstName: "Sam", lastName: "Sample", enabled: true },
       ...{ groups: ["/desk/rates"], realmRoles: [`default-roles-${REALM}`], requiredActions: enrols },
       credentials: [{ type: "password", value: password }],
     }));
     users.push(...ODD_PEOPLE.map((one) => ({ ...one, joins: undefined, enabled: true })));
-    await this.#administer("POST", "", {
+    await this.administer("POST", "", {
       ...{ realm: REALM, enabled: true, organizationsEnabled: true, users, ...ACCESS },
       clients: [{ clientId: "payments", redirectUris: [`${this.origin}/*`], serviceAccountsEnabled: true }, { clientId: "books" }],
     });
@@ -97,7 +104,7 @@ export class Keycloak {
 
   /** Makes the changes that a realm's file cannot express. Only `newcomer` gets the default group. */
   async #addTraps() {
-    const call = (method, path, body) => this.#administer(method, `/${REALM}${path}`, body);
+    const call = (method, path, body) => this.administer(method, `/${REALM}${path}`, body);
     const users = await call("GET", "/users");
     for (const { username, joins } of ODD_PEOPLE.filter((one) => one.joins)) {
       let found;
@@ -112,7 +119,7 @@ export class Keycloak {
 
   /** Returns each person's name and `sub`, and Keycloak's effective roles: `ROLE` for the realm's, or `CLIENT/ROLE`. */
   async effectiveRoles() {
-    const get = (path) => this.#administer("GET", `/${REALM}${path}`);
+    const get = (path) => this.administer("GET", `/${REALM}${path}`);
     const clients = (await get("/clients")).filter((one) => one.clientId in ACCESS.roles.client);
     const people = [];
     for (const { id, username } of await get("/users")) {
@@ -124,7 +131,8 @@ export class Keycloak {
     return people;
   }
 
-  async #administer(method, path, body) {
+  /** Calls the administrators' API, below /admin/realms. */
+  async administer(method, path, body) {
     const form = new URLSearchParams({ grant_type: "password", client_id: "admin-cli", username: "admin", password: this.#password });
     const login = () => fetch(`${this.direct}/realms/master/protocol/openid-connect/token`, { method: "POST", body: form });
     const granted = await until("Keycloak to serve", () => login().then((response) => response.ok && response.json()));
@@ -155,17 +163,54 @@ export class Keycloak {
     }
     if (person.enrols.some((action) => action.startsWith("webauthn"))) await click("#registerWebAuthn");
     assert.ok(new URL(page.url()).searchParams.has("code"), await page.innerText("body"));
-    [{ id: person.sub }] = await this.#administer("GET", `/${REALM}/users?exact=true&username=${person.name}`);
+    [{ id: person.sub }] = await this.administer("GET", `/${REALM}/users?exact=true&username=${person.name}`);
+  }
+
+  /** Pipes an encrypted realm into Keycloak's own tool, as docs/runbooks/leave.md does. */
+  async importEncrypted(file, key) {
+    const tool = `${this.folder}/keycloak/bin/kcadm.sh`;
+    const login = ["--no-config", "--server", this.direct, "--realm", "master", "--user", "admin"];
+    const env = { ...this.env, KC_CLI_PASSWORD: this.#password };
+    const script = 'age --decrypt -i "$1" "$2" | "$3" create realms -f - "${@:4}"';
+    await run("bash", ["-o", "pipefail", "-c", script, "-", key, file, tool, ...login], { env, timeout: SLOW_MS });
+  }
+
+  /**
+   * Logs in at a confidential client, with a code if Keycloak asks for one. Returns the ID token's
+   * claims, or else the text of the page that stopped the person.
+   */
+  async logIn(page, realm, client, { name, password, app }) {
+    const endpoints = `/realms/${realm}/protocol/openid-connect`;
+    const verifier = randomUUID() + randomUUID();
+    const pkce = { code_challenge: createHash("sha256").update(verifier).digest("base64url"), code_challenge_method: "S256" };
+    const request = { client_id: client.id, redirect_uri: client.redirectUri };
+    const submit = () => Promise.all([page.waitForNavigation(), page.click("#kc-login")]);
+    await page.context().clearCookies();
+    await page.goto(`${this.origin}${endpoints}/auth?${new URLSearchParams({ ...request, ...pkce, response_type: "code", scope: "openid" })}`);
+    if (await page.locator("#username").count()) {
+      await page.fill("#username", name);
+      await page.fill("#password", password);
+      await submit();
+    }
+    if (app && (await page.locator("#otp").count())) {
+      await page.fill("#otp", await app.nextCode());
+      await submit();
+    }
+    const code = new URL(page.url()).searchParams.get("code");
+    if (!code) return { refusal: await page.innerText("body") };
+    const body = new URLSearchParams({ ...request, client_secret: client.secret, grant_type: "authorization_code", code, code_verifier: verifier });
+    const tokens = await (await fetch(`${this.direct}${endpoints}/token`, { method: "POST", body })).json();
+    assert.ok(tokens.id_token, JSON.stringify(tokens));
+    return JSON.parse(Buffer.from(tokens.id_token.split(".")[1], "base64url"));
   }
 
   disable(person) {
-    return this.#administer("PUT", `/${REALM}/users/${person.sub}`, { enabled: false });
+    return this.administer("PUT", `/${REALM}/users/${person.sub}`, { enabled: false });
   }
 
   /** Stops the server, and returns the folder of the export. */
   async export() {
-    this.server.child.kill("SIGTERM");
-    await this.server.exited;
+    await this.server.kill();
     const folder = `${this.folder}/export`;
     const args = ["export", "--optimized", "--realm", REALM, "--dir", folder, "--users-per-file", "5"];
     await run(this.program, args, { env: this.env, timeout: SLOW_MS });

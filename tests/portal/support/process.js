@@ -36,12 +36,13 @@ export function run(program, args, { codes = [0], ...options } = {}) {
 /** A server process whose output goes to a file. */
 export class Server {
   /** Resolves once `isReady(output)` shows that this process has bound its ports. */
-  static async start(program, args, log, isReady, { deadlineMs, ...options } = {}) {
+  static async start(program, args, log, isReady, { deadlineMs, stopSignal = "SIGKILL", ...options } = {}) {
     const server = new Server();
+    server.stopSignal = stopSignal;
     const file = openSync(log, "w");
     server.child = spawn(program, args, { stdio: ["ignore", file, file], ...options });
     closeSync(file);
-    const kill = () => server.child.kill("SIGKILL");
+    const kill = () => server.child.kill(stopSignal);
     process.once("exit", kill);
     server.exited = once(server.child, "exit").then(() => process.off("exit", kill));
     await until(`${program} to start; see ${log}`, () => {
@@ -53,7 +54,7 @@ export class Server {
   }
 
   async kill() {
-    this.child.kill("SIGKILL");
+    this.child.kill(this.stopSignal);
     await this.exited;
   }
 }
