@@ -395,6 +395,7 @@ fn remove_ended(state: &mut State, now: UnixMs) {
     state.outbox.remove_ended(now, REMOVALS_PER_ENTRY);
     state.sso.remove_ended(now, REMOVALS_PER_ENTRY);
     state.unknown.remove_ended(now, REMOVALS_PER_ENTRY);
+    state.lost.remove_ended(now, REMOVALS_PER_ENTRY);
     state.used_steps.remove_ended(now, REMOVALS_PER_ENTRY);
     state
         .requests

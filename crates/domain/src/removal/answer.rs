@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::ledger::{self, Coverage, Gap, HoldRelease, ITEMS_MAX, Item};
+use super::lost::LostChanges;
 use super::{
     AccessTarget, MustRepeat, Removal, Reply, branch, early, legacy, mirror, node, repeat,
 };
@@ -38,6 +39,9 @@ pub enum Command {
         items: Vec<MustRepeat>,
         /// How much of the history is read once these are stored.
         coverage: Option<Coverage>,
+        /// The changes to keep for the help desk.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        changes: Option<Box<LostChanges>>,
     },
     /// Removes on the main line what these items hold.
     Repeat {
@@ -59,9 +63,11 @@ impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
             // It copies its removals from the must-repeat items.
-            Self::Record { items, .. } => {
-                use crate::apply::rules::{V7, needed_if};
-                let rules = needed_if(items.iter().any(super::key::is_retirement), V7).max(V6);
+            Self::Record { items, changes, .. } => {
+                use crate::apply::rules::{V7, V8, needed_if};
+                let rules = needed_if(items.iter().any(super::key::is_retirement), V7)
+                    .max(needed_if(changes.is_some(), V8))
+                    .max(V6);
                 declare("RecordRemovals", Kind::DroppedRecordsRead, rules, Nothing).plain()
             }
             // It copies its removals from the must-repeat items.
@@ -191,15 +197,25 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             history,
             items,
             coverage,
+            changes: None,
         } if is_branch && is_node && items.len() <= BATCH_MAX => {
             Ok(mirror::record(state, history, items, *coverage))
         }
         _ if is_branch => Err(Rejection::MainLineOnly),
         Command::Record {
+            changes: Some(changes),
+            ..
+        } if changes.rows.len() > BATCH_MAX => Err(Rejection::TooMany),
+        Command::Record {
             history,
             items,
             coverage,
-        } => record(state, context, history, items, *coverage),
+            changes,
+        } => record(state, context, history, items, *coverage).inspect(|_| {
+            if let Some(changes) = changes {
+                changes.store(state, history);
+            }
+        }),
         Command::Repeat { history, items } => repeat_all(state, context, history, items),
         Command::Waive { waiver, reason } => waive(state, context, waiver, reason),
     };

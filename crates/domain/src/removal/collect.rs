@@ -124,6 +124,7 @@ pub fn record_commands(
             history,
             items,
             coverage,
+            changes: None,
         })
     };
     let (mut commands, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);

@@ -8,6 +8,7 @@
 //! 4. `hold` blocks that access, without changing any account. `mirror` extends it to an open branch.
 //! 5. `answer` repeats or waives the items.
 //! 6. `lasting` remembers a person's removals, for the credentials that arrive later.
+//! 7. `lost` keeps a supplied trail's other changes, which explain failed logins.
 
 mod answer;
 mod application_rule;
@@ -22,6 +23,7 @@ pub mod key;
 pub mod lasting;
 pub mod ledger;
 pub mod legacy;
+pub mod lost;
 pub mod mirror;
 pub mod node;
 mod policy_rule;

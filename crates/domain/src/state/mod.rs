@@ -50,6 +50,7 @@ use crate::primitives::id::{AccountId, CardNumber, ClusterId, ParticipantId, Ses
 use crate::primitives::table::{Expiring, Table};
 use crate::primitives::time::UnixMs;
 use crate::removal::lasting::LastingRemoval;
+use crate::removal::lost::LostChange;
 use crate::removal::{Hold, hold, ledger};
 use crate::schedule::calendar::Calendar;
 use crate::schedule::session::withdrawn;
@@ -109,6 +110,7 @@ pub struct State {
     pub(crate) dropped: Table<ledger::DroppedHistory>,
     pub(crate) items: Table<ledger::Item>,
     pub(crate) lasting: Table<LastingRemoval>,
+    pub(crate) lost: Expiring<LostChange>,
     pub(crate) drills: Table<DrillRecord>,
     pub(crate) unknown: Expiring<Unknown>,
     pub(crate) used_steps: Expiring<UsedStep>,
@@ -166,6 +168,7 @@ impl State {
             dropped: Table::default(),
             items: Table::default(),
             lasting: Table::default(),
+            lost: Expiring::default(),
             drills: Table::default(),
             unknown: Expiring::default(),
             used_steps: Expiring::default(),

@@ -28,6 +28,7 @@ use crate::machine::token::MachineToken;
 use crate::removal::Hold;
 use crate::removal::lasting::LastingRemoval;
 use crate::removal::ledger::{DroppedHistory, Item};
+use crate::removal::lost::LostChange;
 use crate::schedule::calendar::Calendar;
 use crate::schedule::session::{Approvals, Plan};
 use crate::topology::centre::Centres;
@@ -120,6 +121,8 @@ pub enum Row {
     Item(Box<Item>),
     /// Removals that stay facts about a person.
     Lasting(Box<LastingRemoval>),
+    /// A dropped change that a supplied audit trail shows.
+    LostChange(Box<LostChange>),
     /// A machine's access token.
     MachineToken(Box<MachineToken>),
 }
@@ -183,6 +186,7 @@ impl State {
             dropped,
             items,
             lasting,
+            lost,
             drills,
             unknown,
             used_steps,
@@ -251,6 +255,7 @@ impl State {
             Box::new(boxed(dropped.iter(), Row::Dropped)),
             Box::new(boxed(items.iter(), Row::Item)),
             Box::new(boxed(lasting.iter(), Row::Lasting)),
+            Box::new(boxed(lost.iter(), Row::LostChange)),
         ];
         tables.into_iter().flatten()
     }
@@ -306,6 +311,7 @@ impl State {
                 Row::Dropped(history) => drop(state.dropped.set(*history)),
                 Row::Item(item) => drop(state.items.set(*item)),
                 Row::Lasting(record) => drop(state.lasting.set(*record)),
+                Row::LostChange(change) => state.lost.set(*change),
                 Row::Sso(row) => state.sso.restore(*row),
                 Row::Review(review) => state.reviews.set(*review),
             }

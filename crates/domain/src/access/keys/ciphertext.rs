@@ -137,6 +137,7 @@ pub(crate) fn encrypted_values<'a>(
         dropped: _,    // Descriptions of past operations.
         items: _,      // Descriptions of past operations.
         lasting: _,    // Descriptions of past operations.
+        lost: _,       // Audit records.
         drills: _,     // Descriptions of past operations.
         unknown: _,    // Failure counters.
         used_steps: _, // Times.

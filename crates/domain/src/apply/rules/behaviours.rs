@@ -245,6 +245,8 @@ behaviours! {
         merges_early_items,
         /// A removal stays a fact about its person, so that no import, recovery or new password undoes it.
         keeps_lasting_removals,
+        /// The state keeps the changes in a supplied audit trail, for the help desk.
+        keeps_lost_changes,
         /// The auditor's role exists, and ends the right to administer.
         has_auditors,
         /// A registration keeps the caller's restrictions, unless its signed terms lift them.

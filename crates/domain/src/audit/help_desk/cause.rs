@@ -176,6 +176,7 @@ causes! {
     DiscardedLeavingDate => Administrators,
     DiscardedAccount => Administrators,
     ChangesLost => PersonOrAdministrators,
+    LastChangesLost => PersonOrAdministrators,
     NewerPassword => Person,
     NewerAuthenticator => Person,
     NewerSetUp => Person,

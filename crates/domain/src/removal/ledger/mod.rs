@@ -15,6 +15,7 @@ use self::logins::{end_logins, end_tokens};
 pub use self::settings::Baseline;
 pub(super) use self::settings::replace_settings;
 use self::settings::{current_settings, refresh_settings};
+use super::lost::LostChanges;
 use super::{Removal, RemovedAccess, bind, lasting, legacy};
 use crate::audit::{Event, Head, Kind};
 use crate::auth::migration::Switch;
@@ -101,6 +102,9 @@ pub struct DroppedHistory {
     pub coverage: Option<Coverage>,
     /// The number of items without an answer.
     pub unanswered: u64,
+    /// Whether `lost` has every change of the audit files that were supplied for it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_changes: bool,
 }
 
 impl Record for DroppedHistory {
@@ -230,6 +234,7 @@ pub(crate) fn new_history(
         is_gap_accepted: false,
         coverage: None,
         unanswered: 0,
+        has_changes: false,
     }
 }
 
@@ -299,6 +304,13 @@ pub fn preload(base: &mut State, backup: &Backup, items: Vec<MustRepeat>, signed
         if let Some(item) = numbered(base, &id, change) {
             base.items.set(item);
         }
+    }
+}
+
+/// Adds the changes of the trail after a backup to the state that a restored cluster starts from.
+pub fn preload_changes(base: &mut State, backup: &Backup, changes: &LostChanges) {
+    if let Some(id) = open_restore(base, backup) {
+        changes.store(base, &id);
     }
 }
 

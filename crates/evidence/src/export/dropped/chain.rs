@@ -11,6 +11,7 @@ use domain::removal::ItemCollector;
 use domain::removal::ledger::Cause;
 use domain::{Digest, UnixMs};
 
+use super::changes::NewestChanges;
 use super::settlement::SettlementTracker;
 use super::{DroppedRemovals, KnownChain, MAIN, TrailError};
 
@@ -46,6 +47,8 @@ pub(super) struct ChainForest {
     /// Each record's segment, by `short` hash.
     seen: HashMap<u64, usize>,
     item_bytes: usize,
+    /// By the index of their segment.
+    changes: NewestChanges,
     settlement: SettlementTracker,
     /// The number of the first record that no checkpoint signs.
     signed_end: u64,
@@ -69,6 +72,7 @@ impl ChainForest {
             segments: Vec::new(),
             seen: HashMap::new(),
             item_bytes: 0,
+            changes: NewestChanges::default(),
             settlement: SettlementTracker::default(),
             signed_end: 0,
             covered_until: UnixMs(0),
@@ -164,6 +168,7 @@ impl ChainForest {
                 self.item_bytes += encoding::encode(row).len();
             }
         }
+        self.changes.add(row, index);
         self.seen.insert(short(head.hash), index);
         self.check_limits()
     }
@@ -203,6 +208,7 @@ impl ChainForest {
         segments.sort_by_key(|(_, segment)| segment.start.sequence);
         // For each linked segment, whether it was dropped.
         let (mut linked, mut branches) = (HashMap::new(), BTreeSet::new());
+        let mut counted = BTreeSet::new();
         let unlinked = TrailError::Unlinked(self.known.head.sequence);
         for (index, segment) in segments {
             let Head { sequence, hash } = segment.start;
@@ -243,6 +249,7 @@ impl ChainForest {
                 continue;
             }
             branches.insert(segment.line);
+            counted.insert(index);
             found.records += segment.end.sequence - sequence;
             for item in segment.items.finish() {
                 // A restored cluster trusts none of the old nodes.
@@ -261,6 +268,7 @@ impl ChainForest {
         if self.has_successor && self.signed_end > 0 {
             return Err(TrailError::NotDropped);
         }
+        found.changes = self.changes.finish(|index| counted.contains(&index));
         Ok(found)
     }
 }

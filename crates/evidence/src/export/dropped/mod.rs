@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use domain::audit::Head;
 use domain::removal::MustRepeat;
 use domain::removal::ledger::{self, Cause};
+use domain::removal::lost::LostChanges;
 use domain::{ClusterId, Digest, State, UnixMs};
 
 pub use self::reader::TrailReader;
@@ -15,6 +16,7 @@ use super::joined::MAIN;
 pub use super::joined::TrailError;
 
 mod chain;
+mod changes;
 mod feed;
 mod reader;
 mod settlement;
@@ -52,6 +54,8 @@ pub struct DroppedRemovals {
     pub signed: Vec<MustRepeat>,
     /// The other items. Whoever supplied the file may have made them up.
     pub unsigned: Vec<MustRepeat>,
+    /// The newest changes to accounts, signed or not.
+    pub changes: LostChanges,
     /// The time up to which signed records show every removal; zero if there is none.
     pub covered_until: UnixMs,
     /// The number of dropped records.

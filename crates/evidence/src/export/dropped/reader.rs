@@ -16,6 +16,7 @@ use domain::removal::MustRepeat;
 use domain::removal::ledger::Cause;
 
 use super::chain::ChainForest;
+use super::changes::NewestChanges;
 use super::feed::FeedParser;
 use super::{DroppedRemovals, KnownChain, MAIN, TrailError};
 use crate::export::Record;
@@ -53,6 +54,7 @@ pub struct TrailReader {
     /// Every main-line number from the known head up to this one is in some part.
     reached: u64,
     found: DroppedRemovals,
+    changes: NewestChanges,
     is_any_part_used: bool,
     /// The parts that have nothing to do with the dropped records.
     ignored: Vec<PartError>,
@@ -81,6 +83,7 @@ impl TrailReader {
             feed: None,
             reached: known.head.sequence,
             found: DroppedRemovals::default(),
+            changes: NewestChanges::default(),
             is_any_part_used: false,
             ignored: Vec::new(),
             known,
@@ -176,6 +179,7 @@ impl TrailReader {
         if let Ok(repeated) = aside.forest.finish() {
             self.found.signed.extend(repeated.signed);
             self.found.unsigned.extend(repeated.unsigned);
+            self.changes.merge(&repeated.changes);
         }
         Ok(())
     }
@@ -206,6 +210,7 @@ impl TrailReader {
                 self.is_any_part_used = true;
                 self.found.signed.extend(found.signed);
                 self.found.unsigned.extend(found.unsigned);
+                self.changes.merge(&found.changes);
                 self.found.covered_until = self.found.covered_until.max(found.covered_until);
                 self.found.records += found.records;
                 for warning in found.warnings {
@@ -266,6 +271,7 @@ impl TrailReader {
             self.warn(format!("ignored {ignored}"));
         }
         let mut found = self.found;
+        found.changes = self.changes.finish(|_| true);
         // Parts overlap, and the main line records a branch's removal again under a number of its own.
         // The signed items come first, so that an unsigned copy never replaces one.
         let mut seen = HashSet::new();

@@ -1,7 +1,7 @@
 //! Lists the changes that a rollover, a promotion or a restore dropped, and what became of each.
 //!
 //! Removals come from the must-repeat items, which every node has. The other changes come from the
-//! dropped audit trail, if this node stores it.
+//! dropped audit trail, if this node stores it, or else from the files that operators supplied.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use consensus::storage::audit::Selector;
 use domain::audit::Row;
 use domain::audit::help_desk::firm_view;
 use domain::removal::ledger::{self, Cause, Item};
-use domain::removal::{AccessTarget, Removal, Reply};
+use domain::removal::{AccessTarget, Removal, Reply, lost};
 use domain::{ParticipantId, SessionId, State, UnixMs};
 use proto::audit::v1::{self as wire, ChangeFate};
 
@@ -70,6 +70,8 @@ pub(super) async fn list(
             if next.is_none() {
                 next = Box::pin(page.add_rows(edge, source, from.saturating_sub(IN_TRAIL))).await?;
             }
+        } else if next.is_none() {
+            next = page.add_supplied(from.saturating_sub(IN_TRAIL));
         }
         response.next_page_token = convert::text_or_empty(next.as_ref());
         response.changes = page.changes;
@@ -221,21 +223,8 @@ impl ChangePage<'_> {
             let found = source
                 .search(edge, from, selector.clone(), ROWS_PER_READ)
                 .await?;
-            for row in found.rows.iter().filter(|row| row.is_change()) {
-                let item = ledger::item(self.state, self.id, row.sequence);
-                let is_listed = item.and_then(|item| self.item_event(item)).is_some();
-                if is_listed || !self.may_read(row.participant.as_ref()) {
-                    continue;
-                }
-                if self.changes.len() == self.size {
-                    return Ok(Some(IN_TRAIL | row.sequence));
-                }
-                let view = self.firm.as_ref().and_then(|_| firm_view(row));
-                self.push(
-                    event(view.as_ref().unwrap_or(row)),
-                    self.row_fate(row),
-                    None,
-                );
+            if let Some(next) = self.add_unlisted(found.rows.iter()) {
+                return Ok(Some(next));
             }
             match found.next {
                 Some(next) => from = next,
@@ -243,6 +232,32 @@ impl ChangePage<'_> {
             }
         }
         Ok(Some(IN_TRAIL | from))
+    }
+
+    /// Like `add_rows`, for the changes that the state has from supplied files.
+    fn add_supplied(&mut self, from: u64) -> Option<u64> {
+        let kept = lost::changes(self.state, self.id, None);
+        let mut rows: Vec<_> = kept.filter(|row| row.sequence >= from).collect();
+        rows.sort_by_key(|row| (row.sequence, row.at));
+        self.add_unlisted(rows.into_iter())
+    }
+
+    /// Returns the next page's token if the page is full.
+    fn add_unlisted<'r>(&mut self, rows: impl Iterator<Item = &'r Row>) -> Option<u64> {
+        for row in rows.filter(|row| row.is_change()) {
+            let item = ledger::item(self.state, self.id, row.sequence);
+            let is_listed = item.and_then(|item| self.item_event(item)).is_some();
+            if is_listed || !self.may_read(row.participant.as_ref()) {
+                continue;
+            }
+            if self.changes.len() == self.size {
+                return Some(IN_TRAIL | row.sequence);
+            }
+            let view = self.firm.as_ref().and_then(|_| firm_view(row));
+            let event = event(view.as_ref().unwrap_or(row));
+            self.push(event, self.row_fate(row), None);
+        }
+        None
     }
 
     /// Before rules version 6, only the session's record has the answers.

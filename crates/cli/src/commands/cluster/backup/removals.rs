@@ -84,6 +84,9 @@ impl LaterRemovals {
         if !trails.is_empty() || count > 0 {
             ledger::preload(&mut state, &opened.backup, items, covered_until);
         }
+        if !trails.is_empty() {
+            ledger::preload_changes(&mut state, &opened.backup, &found.changes);
+        }
         Ok(Self {
             state,
             count,

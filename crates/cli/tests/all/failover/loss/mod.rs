@@ -4,9 +4,11 @@
 #![allow(clippy::print_stdout, reason = "the test prints its measurements")]
 
 mod archived;
+mod backup_job;
 mod branches;
 mod by_effect;
 pub(crate) mod harness;
+mod help_desk;
 mod node_changes;
 mod promoted;
 pub(crate) mod recovered;

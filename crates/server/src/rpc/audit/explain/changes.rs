@@ -6,13 +6,14 @@ use consensus::storage::audit::Selector;
 use domain::audit::help_desk::discards::MissingChange;
 use domain::audit::{Kind, Row};
 use domain::removal::ledger::{self, Cause};
+use domain::removal::lost;
 use domain::{AccountId, LineId, ParticipantId, SessionId, UnixMs};
 
 use super::records::{AttemptSearch, BRANCHES_MAX, served_people};
 use crate::rpc::audit::{Source, branch, dropped};
 
 /// The age up to which a change is found. A reference lasts as long.
-pub(super) const AGE_MS_MAX: u64 = 100 * 24 * 3_600_000;
+pub(super) const AGE_MS_MAX: u64 = lost::KEPT_MS;
 /// Maximum number of one account's changes that are read from a trail.
 const CHANGES_MAX: usize = 200;
 /// The index cannot select created accounts, so only this many trails are scanned for them.
@@ -27,7 +28,7 @@ pub(super) struct DroppedTrail {
     pub(super) cause: Cause,
     /// When it was dropped; `None` if logins on the serving line never had its changes.
     pub(super) dropped_at: Option<UnixMs>,
-    /// Its records, if this node has them.
+    /// Its records, if this node has them. Otherwise the state may have those of a supplied file.
     source: Option<Source>,
     /// The serving line has the records before this sequence number.
     first: u64,
@@ -170,15 +171,22 @@ impl DroppedTrails {
     }
 
     /// The newest history after `since` that may have dropped changes whose records are not here.
+    /// `found` has the account's known changes.
     pub(super) fn unread(
         &self,
         search: &AttemptSearch<'_>,
         since: Option<UnixMs>,
+        found: &[MissingChange],
     ) -> Option<&DroppedTrail> {
         self.trails.iter().find(|trail| {
             let history = ledger::history(search.state, &trail.history);
-            let has_gap =
-                trail.cause == Cause::Restore || history.is_some_and(|one| one.gap.is_some());
+            let has_gap = if lost::is_complete(search.state, &trail.history) {
+                // Only the time after the supplied records is unknown, and a known change is likelier.
+                history.is_some_and(|one| one.open_gap().is_some())
+                    && found.iter().all(|one| one.history != trail.history)
+            } else {
+                trail.cause == Cause::Restore || history.is_some_and(|one| one.gap.is_some())
+            };
             trail.source.is_none() && has_gap && since < trail.dropped_at
         })
     }
@@ -201,10 +209,15 @@ impl DroppedTrail {
         count: usize,
         matches: &(dyn Fn(&Row) -> bool + Sync),
     ) -> Vec<MissingChange> {
-        let Some(source) = &self.source else {
-            return Vec::new();
+        let rows = match &self.source {
+            Some(source) => search.try_read(source, selector, count, matches).await,
+            None => {
+                let kept = lost::changes(search.state, &self.history, selector.account.as_ref());
+                let mut rows: Vec<&Row> = kept.filter(|row| matches(row)).collect();
+                rows.sort_by_key(|row| Reverse((row.at, row.sequence)));
+                rows.into_iter().take(count).cloned().collect()
+            }
         };
-        let rows = search.try_read(source, selector, count, matches).await;
         let missing = rows.into_iter().filter(|row| row.sequence >= self.first);
         let changes = missing.map(|row| MissingChange {
             history: self.history.clone(),

@@ -104,8 +104,10 @@ pub(super) async fn explain(
     }
     let unrecorded = reference.and_then(|one| response::unrecorded(one, now));
     response.attempts.extend(unrecorded);
-    let lost = account.and_then(|one| Some((trails.unread(&search, one.last_login)?, one.class)));
-    let lost = lost.map(|(trail, class)| response::unread(trail, class));
+    let lost = account.and_then(|one| {
+        let trail = trails.unread(&search, one.last_login, &found.changes.missing)?;
+        Some(response::unread(&state, trail, one.class))
+    });
     response.missing_changes.extend(lost);
     Ok(wire::ExplainLoginResponse {
         owner_notified: confirms_password && account.is_some_and(|one| one.email.is_some()),

@@ -80,7 +80,12 @@ fn missing_change(
 }
 
 /// Describes a history that may have dropped changes, although no record shows one.
-pub(super) fn unread(trail: &DroppedTrail, class: Class) -> wire::Finding {
+pub(super) fn unread(state: &State, trail: &DroppedTrail, class: Class) -> wire::Finding {
+    let cause = if domain::removal::lost::is_complete(state, &trail.history) {
+        Cause::LastChangesLost
+    } else {
+        Cause::ChangesLost
+    };
     wire::Finding {
         change: Some(wire::MissingChange {
             cause: drop_cause(trail.cause).into(),
@@ -88,7 +93,7 @@ pub(super) fn unread(trail: &DroppedTrail, class: Class) -> wire::Finding {
             drop_time: trail.dropped_at.map(convert::time),
             ..Default::default()
         }),
-        ..finding(Cause::ChangesLost, class)
+        ..finding(cause, class)
     }
 }
 

@@ -12,7 +12,7 @@ use domain::audit::{Kind, RepeatReason, Row};
 use domain::primitives::text::is_misleading;
 use domain::removal::ledger::{self, Cause, Coverage, ITEMS_MAX};
 use domain::removal::{AccessTarget, MustRepeat, PolicyRule, Removal, legacy, record_commands};
-use domain::{Actor, LineRef, Rejection, SessionId, State, UnixMs};
+use domain::{Actor, Command, LineRef, Rejection, SessionId, State, UnixMs};
 use evidence::export::dropped::{DroppedRemovals, KnownChain, TrailReader, unsettled_branches};
 use proto::operator::v1::{SupplyTrailRequest, SupplyTrailResponse};
 use tonic::Streaming;
@@ -253,6 +253,9 @@ async fn record(
             result => result?,
         }
     }
+    // Last, because no hold must wait for them.
+    let state = edge.node().main().state();
+    propose_all(edge, &node, found.changes.commands(&state, id)).await?;
     Ok(warnings.into_iter().collect())
 }
 
@@ -263,7 +266,12 @@ async fn propose(
     items: Vec<MustRepeat>,
     until: Option<UnixMs>,
 ) -> Result<(), Refusal> {
-    for command in record_commands(id, items, until.map(Coverage::Until)) {
+    let commands = record_commands(id, items, until.map(Coverage::Until));
+    propose_all(edge, actor, commands).await
+}
+
+async fn propose_all(edge: &Edge, actor: &Actor, commands: Vec<Command>) -> Result<(), Refusal> {
+    for command in commands {
         let proposal = Proposal {
             actor: actor.clone(),
             request: None,
