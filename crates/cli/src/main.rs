@@ -14,6 +14,9 @@ use tidemark::render::{Format, Output, document, stdout};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if let Some(code) = supervisor::run_if_supervisor() {
+        return code;
+    }
     if let Some(code) = custody::run_if_child() {
         return code;
     }

@@ -8,6 +8,7 @@ use std::process::{Command, ExitCode};
 
 use data_encoding::BASE64;
 use rustix::process::{self, DumpableBehavior, Signal};
+use supervisor::Program;
 use zeroize::Zeroizing;
 
 use crate::error::Error;
@@ -31,7 +32,7 @@ pub(crate) fn call(uri: &Uri, operation: &str, input: &str) -> Result<Zeroizing<
     let mut command = Command::new(binary);
     command.arg0("tidemark");
     command.args([FLAG, operation]).arg(uri.to_string());
-    let output = hook::run(&mut command, input, hook::TIME_LIMIT);
+    let output = hook::run(Program::unsupervised(command), input, hook::TIME_LIMIT);
     let output = output.map_err(|problem| failed(&problem))?;
     let response = output.lines().find_map(|line| line.strip_prefix(MARK));
     match response.and_then(|line| line.split_once(' ')) {

@@ -2,12 +2,12 @@
 
 use std::io::{self, Read, Write as _};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::fs::{OFlags, fcntl_setfl};
-use rustix::process::{Pid, Signal, kill_process_group};
+use supervisor::{Program, RunningProgram};
 use zeroize::Zeroizing;
 
 /// The time limit of one call.
@@ -21,25 +21,23 @@ const ENCODED_KEY_CHARS: usize = 43;
 /// Writes `input` as one line, and returns stdout. An error continues a sentence that starts with
 /// the program's name.
 pub fn run(
-    command: &mut Command,
+    mut program: Program,
     input: &str,
     limit: Duration,
 ) -> Result<Zeroizing<String>, String> {
+    let command = program.command();
     command.stdin(Stdio::piped()).process_group(0);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let started = command.spawn();
+    let started = program.start();
     let mut child = started.map_err(|error| format!("cannot be started: {error}"))?;
     // Allocate once: a reallocation would leave a key in freed memory.
     let buffer = || Zeroizing::new(Vec::<u8>::with_capacity(2 * OUTPUT_BYTES_MAX));
     let (mut stdout, mut stderr) = (buffer(), buffer());
     let ended = exchange(&mut child, input, limit, &mut stdout, &mut stderr);
-    let _gone = kill_process_group(Pid::from_child(&child), Signal::KILL);
-    if ended.is_err() {
-        let _gone = child.kill();
-        // A process that is stuck in a driver does not end when it is killed.
-        let _reaper = thread::Builder::new().spawn(move || child.wait());
-    }
     let status = ended.map_err(|error| format!("was stopped: {error}"))?;
+    if let Some(cause) = child.start_failure() {
+        return Err(format!("cannot be started: {cause}"));
+    }
     if !status.success() {
         return Err(format!("failed ({status}){}", last_line(&stderr)));
     }
@@ -48,15 +46,14 @@ pub fn run(
 
 /// Waits for the process, not for the end of its pipes, which a descendant may hold open.
 fn exchange(
-    child: &mut Child,
+    child: &mut RunningProgram,
     input: &str,
     limit: Duration,
     stdout: &mut Vec<u8>,
     stderr: &mut Vec<u8>,
 ) -> io::Result<ExitStatus> {
     let deadline = Instant::now() + limit;
-    let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-    let (Some(mut stdin), Some(mut out), Some(mut err)) = pipes else {
+    let Some((mut stdin, mut out, mut err)) = child.take_pipes() else {
         return Err(io::ErrorKind::BrokenPipe.into());
     };
     fcntl_setfl(&stdin, OFlags::NONBLOCK)?;
@@ -111,7 +108,9 @@ mod tests {
     const KEY: &str = "q83vEjRWeJCrze8SNFZ4kKvN7xI0VniQq83vEjRWe+A=";
 
     fn shell(script: &str, limit: Duration) -> Result<String, String> {
-        let output = run(Command::new("sh").args(["-c", script]), KEY, limit);
+        let mut program = Program::new("sh".as_ref());
+        program.command().args(["-c", script]);
+        let output = run(program, KEY, limit);
         output.map(|text| text.as_str().to_owned())
     }
 

@@ -4,12 +4,12 @@ use std::fmt;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::str::FromStr;
 
 use credential::SystemEntropy;
 use credential::keys::wrapped::{RawKey, Wrap, WrapKind, is_wrap_value};
 use serde::{Deserialize, Serialize};
+use supervisor::Program;
 use zeroize::Zeroizing;
 
 use crate::error::Error;
@@ -114,8 +114,9 @@ fn call_hook(
     input: &str,
 ) -> Result<Zeroizing<String>, Error> {
     // Never search PATH for a bare name.
-    let mut command = Command::new(Path::new(".").join(path));
-    hook::run(command.args([operation, name]), input, hook::TIME_LIMIT)
+    let mut program = Program::new(&Path::new(".").join(path));
+    program.command().args([operation, name]);
+    hook::run(program, input, hook::TIME_LIMIT)
         .map_err(|problem| Error::Source(format!("the hook {} {problem}", path.display())))
 }
 

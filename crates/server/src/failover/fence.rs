@@ -5,6 +5,7 @@
 //! order: the operators' signed decision. It stops them permanently.
 
 use std::collections::BTreeMap;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 
 use consensus::Node;
@@ -17,7 +18,7 @@ use domain::topology::promotion::{FreezeId, LossEvidence, PromotionOrder};
 use domain::{CentreName, NodeId, State};
 use failover_rules::fence::FenceTarget;
 use futures::future::join_all;
-use tokio::process::Command;
+use supervisor::Program;
 use tokio::time::Duration;
 
 use super::{freeze, join_ids, not_promoted};
@@ -51,11 +52,16 @@ pub(super) struct FenceOutcome {
 /// Runs the configured fencing program (`hook`) to stop `centre`. After an error, the centre may
 /// still be running.
 pub(crate) async fn run_fence_hook(hook: &Path, centre: &CentreName) -> Result<(), String> {
-    let mut command = Command::new(hook);
-    let run = command.arg(centre.as_str()).kill_on_drop(true).status();
-    match tokio::time::timeout(HOOK_TIMEOUT, run).await {
+    // After a failure, a descendant must not stop the centre later, when operators rely on it again.
+    // After a success, one may be what keeps the centre stopped.
+    let mut program = Program::leaving_descendants_on_success(hook);
+    program.command().arg(centre.as_str()).process_group(0);
+    let mut running = program.start().map_err(|error| error.to_string())?;
+    let ended = tokio::time::timeout(HOOK_TIMEOUT, running.wait()).await;
+    running.stop().await;
+    match ended {
         Ok(Ok(status)) if status.success() => Ok(()),
-        Ok(Ok(status)) => Err(status.to_string()),
+        Ok(Ok(status)) => Err(running.start_failure().unwrap_or(status.to_string())),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("timed out after {} s", HOOK_TIMEOUT.as_secs())),
     }

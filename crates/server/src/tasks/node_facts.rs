@@ -99,7 +99,7 @@ fn disk_space(data: PathBuf) -> Option<DiskSpace> {
     })
 }
 
-/// Checks that the configured fencing program exists and is executable, so that a promotion could
+/// Checks that the configured fencing program and its interpreter can be started, so that a promotion could
 /// run it. Does not run it.
 pub(crate) fn fence_hook(path: Option<&Path>) -> FenceHook {
     let Some(path) = path else {
@@ -110,7 +110,10 @@ pub(crate) fn fence_hook(path: Option<&Path>) -> FenceHook {
         Err(error) => format!("cannot be inspected: {error}"),
         Ok(found) if !found.is_file() => "is not a file".to_owned(),
         Ok(_) => match rustix::fs::accessat(CWD, path, Access::EXEC_OK, AtFlags::EACCESS) {
-            Ok(()) => return FenceHook::Ok,
+            Ok(()) => match supervisor::inspect(path, Path::new(".")) {
+                Ok(()) => return FenceHook::Ok,
+                Err(defect) => defect.what,
+            },
             Err(_) => "is not executable by the node's user".to_owned(),
         },
     };
@@ -154,5 +157,7 @@ mod tests {
         assert!(problem(&path).ends_with("is not executable by the node's user"));
         fs::set_permissions(&path, Permissions::from_mode(0o700)).unwrap();
         assert_eq!(fence_hook(Some(&path)), FenceHook::Ok);
+        fs::write(&path, "#!/bin/sh\r\n").unwrap();
+        assert!(problem(&path).ends_with("has Windows line ends (CRLF)"));
     }
 }

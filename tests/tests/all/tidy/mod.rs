@@ -34,7 +34,7 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 13] = [
 const LAYERS: &[(&str, &[&str])] = &[
     ("domain", &["set-hash", "witness-rules"]),
     ("credential", &["typed-text", "domain"]),
-    ("custody", &["credential"]),
+    ("custody", &["credential", "supervisor"]),
     ("boxed", &[]),
     ("set-hash", &[]),
     (
@@ -61,6 +61,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("failover-rules", &["domain"]),
     ("witness-rules", &[]),
     ("listen", &[]),
+    ("supervisor", &[]),
     ("texts", &[]),
     ("testkit", &[]),
     ("tls-provider", &[]),
@@ -98,6 +99,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "domain",
             "credential",
             "custody",
+            "supervisor",
             "evidence",
             "failover-rules",
             "listen",
@@ -137,6 +139,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "toolkit",
             "input",
             "outbound",
+            "supervisor",
         ],
     ),
     (
@@ -149,6 +152,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "domain",
             "credential",
             "custody",
+            "supervisor",
             "proto",
             "client",
             "portal",

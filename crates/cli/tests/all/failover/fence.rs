@@ -14,6 +14,7 @@ use tests::record::{ClientAttempt, Durability};
 
 use crate::administration::approvals::printed_command;
 use crate::cluster::{ALL, Cluster, PRIMARY, SECONDARY, TIDEMARK, repository, until, with};
+use crate::command_line::programs::is_running;
 use crate::exit::{ALREADY, LOSS, PRE_CHECK, REFUSED, UNKNOWN, USAGE};
 use crate::grpc_clients::GrpcClients;
 
@@ -24,6 +25,9 @@ pub(crate) fn write_hook(path: &Path) {
                 here=$(dirname \"$0\")\n\
                 echo \"$# $1\" >>\"$here/called\"\n\
                 verdict=$(cat \"$here/verdict\")\n\
+                if [ -e \"$here/daemon\" ]; then\n\
+                setsid sleep 30 >&- 2>&- & echo $! >\"$here/daemon\"\n\
+                fi\n\
                 if [ \"$verdict\" = 0 ] && [ -e \"$here/processes\" ]; then\n\
                 kill -KILL $(cat \"$here/processes\")\n\
                 fi\n\
@@ -134,7 +138,10 @@ fn abandon_with_fence_resumes_the_primary_only_after_approvals_and_a_successful_
     assert_eq!(hook_calls(&cluster), "");
 
     set_hook_exit_code(&cluster, "1");
+    fs::write(cluster.path("daemon"), "").unwrap();
+    let daemon_runs = || is_running(&fs::read_to_string(cluster.path("daemon")).unwrap());
     cluster.expect(&sign, REFUSED, &["NOT_FENCED", "has not resumed"]);
+    assert!(!daemon_runs(), "it could stop west later");
     cluster.expect(&with(&fence, &["--dry-run"]), 0, &["would fence west"]);
     assert_eq!(hook_calls(&cluster), "1 west\n");
     wait_for_stage(&cluster, "d", "open");
@@ -146,6 +153,7 @@ fn abandon_with_fence_resumes_the_primary_only_after_approvals_and_a_successful_
         "access that the branch removed after its last contact",
     ];
     cluster.expect(&fence, LOSS, &words);
+    assert!(daemon_runs(), "the hook's success may rest on it");
     wait_for_stage(&cluster, "open-2023-06-10-2200Z", "open");
     cluster.expect(&fence, ALREADY, &[]);
     assert_eq!(hook_calls(&cluster), "1 west\n1 west\n");

@@ -1,10 +1,10 @@
 //! Runs the institution's program once, with limits on its time, its output and its environment.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 use data_encoding::HEXLOWER;
 use evidence::Verdict;
 use sha2::{Digest as _, Sha256};
+use supervisor::{Defect, Program, RunningProgram};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe;
-use tokio::process::{Child, Command};
 use tokio::sync::oneshot;
 use toolkit::exit::{Failure, file_failure};
 
@@ -22,15 +22,13 @@ use toolkit::exit::{Failure, file_failure};
 const OUTPUT_BYTES_MAX: usize = 8 * 1024;
 const PROGRAM_BYTES_MAX: u64 = 1 << 30;
 const CHUNK_BYTES: usize = 64 * 1024;
-/// How long to read on after the program has ended. Only a process that left its group can keep the
-/// pipe open for longer.
+/// How long to read on after the program has ended. Only another user's process, which cannot be
+/// killed, keeps the pipe open for longer.
 const DRAIN_LIMIT: Duration = Duration::from_millis(200);
 /// The exit code for a skipped test, as in Automake and Meson.
 const SKIPPED: i32 = 77;
 /// The only variables of the runner's environment that the program gets.
 const INHERITED: [&str; 4] = ["PATH", "HOME", "LANG", "TZ"];
-/// Kills its own process group when its stdin ends, which it does even if the runner is killed.
-const GUARD_SCRIPT: &str = "trap '' HUP INT TERM TTIN TTOU; read line; kill -s KILL 0";
 
 /// The file that `--check` names.
 #[derive(Debug, Clone)]
@@ -52,29 +50,46 @@ pub(super) struct ProgramResult {
 #[derive(Default)]
 struct Capture {
     sha256: String,
+    program: Option<RunningProgram>,
+    output: OutputTail,
+}
+
+/// The end of a program's stdout and stderr.
+#[derive(Default)]
+struct OutputTail {
     pipe: Option<pipe::Receiver>,
     tail: Vec<u8>,
     dropped: usize,
 }
 
 impl CheckProgram {
-    /// Refuses anything but an executable file. `PATH` is not searched.
+    /// Refuses a file that cannot start, because each stage would fail. `PATH` is not searched.
     pub(super) fn find(path: &Path) -> Result<Self, Failure> {
-        let advice = "give --check the path of an executable file, without arguments";
-        let unreadable = |error: io::Error| file_failure("read", path, &error).next(advice);
-        let found = fs::metadata(path).map_err(unreadable)?;
-        let name = path.display();
-        if !found.is_file() || found.permissions().mode() & 0o111 == 0 {
-            let what = format!("{name} is not an executable file; nothing was changed");
-            return Err(Failure::pre_check(what).next(advice));
+        let unreadable = |error: io::Error| {
+            file_failure("read", path, &error).next("give --check a file that this user can read")
+        };
+        let refused = |Defect { what, next }| {
+            let what = format!("the check {} {what}; nothing was changed", path.display());
+            Failure::pre_check(what).next(next)
+        };
+        let program = Self {
+            path: std::path::absolute(path).map_err(unreadable)?,
+        };
+        supervisor::inspect(&program.path, program.folder()).map_err(refused)?;
+        // The evidence has its digest.
+        let found = File::open(path).and_then(|file| file.metadata());
+        if found.map_err(unreadable)?.len() > PROGRAM_BYTES_MAX {
+            return Err(refused(Defect {
+                what: "is larger than 1 GiB".to_owned(),
+                next: "start it from a script",
+            }));
         }
-        if found.len() > PROGRAM_BYTES_MAX {
-            let what = format!("{name} is larger than 1 GiB; nothing was changed");
-            return Err(Failure::pre_check(what).next("start it from a script"));
-        }
-        File::open(path).map_err(unreadable)?;
-        let path = std::path::absolute(path).map_err(unreadable)?;
-        Ok(Self { path })
+        supervisor::shell_syntax(&program.path).map_err(refused)?;
+        Ok(program)
+    }
+
+    fn folder(&self) -> &Path {
+        self.path.parent().unwrap_or(Path::new("/"))
     }
 
     pub(super) fn name(&self) -> String {
@@ -82,8 +97,8 @@ impl CheckProgram {
         name.to_string_lossy().into_owned()
     }
 
-    /// Runs it until it exits, `limit` passes, or `stop` delivers a reason. Its descendants end
-    /// with it.
+    /// Runs it until it exits, `limit` passes, or `stop` delivers a reason. Its descendants have
+    /// ended when this returns. They also end if this future is dropped, or the runner is killed.
     pub(super) async fn run(
         self,
         variables: Vec<(&'static str, OsString)>,
@@ -102,7 +117,10 @@ impl CheckProgram {
             }
         };
         let took = began.elapsed();
-        let _still_open = tokio::time::timeout(DRAIN_LIMIT, capture.read_to_end()).await;
+        if let Some(program) = &mut capture.program {
+            program.stop().await;
+        }
+        let _still_open = tokio::time::timeout(DRAIN_LIMIT, capture.output.read_to_end()).await;
         let (result, detail) = match ending {
             Ok(status) if status.code() == Some(SKIPPED) => {
                 (Verdict::NotTested, format!("skipped itself ({status})"))
@@ -114,12 +132,11 @@ impl CheckProgram {
             result,
             detail,
             took,
-            output: capture.text(),
+            output: capture.output.text(),
             sha256: capture.sha256,
         }
     }
 
-    /// Dropping this future closes the guard's stdin, and so kills the whole group.
     async fn execute(
         &self,
         variables: Vec<(&'static str, OsString)>,
@@ -129,48 +146,37 @@ impl CheckProgram {
         let path = self.path.clone();
         let digest = tokio::task::spawn_blocking(move || sha256(&path)).await;
         capture.sha256 = digest.map_err(io::Error::other)??;
-        let guard = start_guard()?;
-        let group = guard.id().and_then(|id| i32::try_from(id).ok());
-        let group = group.ok_or_else(|| io::Error::other("/bin/sh ended early"))?;
         let (reader, writer) = io::pipe()?;
-        capture.pipe = Some(pipe::Receiver::from_owned_fd(OwnedFd::from(reader))?);
-        let mut child = self.start(variables, group, writer)?;
+        capture.output.pipe = Some(pipe::Receiver::from_owned_fd(OwnedFd::from(reader))?);
+        let program = capture.program.insert(self.start(variables, writer)?);
         let status = tokio::select! {
             biased;
-            status = child.wait() => Some(status),
-            () = capture.read_to_end() => None,
+            status = program.wait() => Some(status),
+            () = capture.output.read_to_end() => None,
         };
         let status = match status {
             Some(status) => status,
-            None => child.wait().await,
+            None => program.wait().await,
         };
-        drop(guard);
-        status
+        let failure = program.start_failure();
+        failure.map_or(status, |cause| Err(io::Error::other(cause)))
     }
 
     fn start(
         &self,
         variables: Vec<(&'static str, OsString)>,
-        group: i32,
         output: io::PipeWriter,
-    ) -> io::Result<Child> {
+    ) -> io::Result<RunningProgram> {
         let inherited = INHERITED.into_iter();
         let inherited = inherited.filter_map(|name| Some((name, std::env::var_os(name)?)));
-        let mut command = Command::new(&self.path);
+        let mut program = Program::new(&self.path);
+        let command = program.command();
         command.env_clear().envs(inherited).envs(variables);
-        command.current_dir(self.path.parent().unwrap_or(Path::new("/")));
+        command.current_dir(self.folder());
         command.stdin(Stdio::null()).stdout(output.try_clone()?);
-        command.stderr(output).process_group(group);
-        command.kill_on_drop(true).spawn()
+        command.stderr(output).process_group(0);
+        program.start()
     }
-}
-
-/// Starts the leader of a new process group.
-fn start_guard() -> io::Result<Child> {
-    let mut command = Command::new("/bin/sh");
-    command.args(["-c", GUARD_SCRIPT]).env_clear();
-    command.stdout(Stdio::null()).stderr(Stdio::null());
-    command.stdin(Stdio::piped()).process_group(0).spawn()
 }
 
 fn sha256(path: &Path) -> io::Result<String> {
@@ -185,7 +191,7 @@ fn sha256(path: &Path) -> io::Result<String> {
     }
 }
 
-impl Capture {
+impl OutputTail {
     /// Reads until every writer has closed the pipe. It loses nothing if it is cancelled.
     async fn read_to_end(&mut self) {
         let Some(pipe) = &mut self.pipe else { return };
@@ -212,6 +218,8 @@ impl Capture {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     const PATIENCE: Duration = Duration::from_secs(20);

@@ -1,6 +1,6 @@
 //! The storage of audit archives: a folder, or one of the backup job's store programs.
 //!
-//! It only lists, creates and reads files. Write-once storage and mounted buckets allow no more.
+//! It needs only to list, create and read files. Write-once storage and mounted buckets allow no more.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Seek as _};
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use tokio::process::Command;
+use supervisor::Program;
 
 use crate::exit::{Failure, file_failure};
 
@@ -58,7 +58,11 @@ impl ArchiveStore<'_> {
             // Mounted buckets cannot open a file for both reading and writing.
             let created = File::options().write(true).create_new(true).open(&path);
             let mut file = created.map_err(failed)?;
-            io::copy(&mut content, &mut file).map_err(failed)?;
+            if let Err(error) = io::copy(&mut content, &mut file) {
+                // On a full volume, each run would leave one more part, until no copy may be added.
+                let _write_once = fs::remove_file(&path);
+                return Err(failed(error));
+            }
             return file.sync_all().map_err(failed);
         };
         let arguments = ["put", name];
@@ -97,17 +101,26 @@ impl ArchiveStore<'_> {
         stdin: Stdio,
         stdout: Stdio,
     ) -> io::Result<()> {
-        let mut command = Command::new(program);
-        command.args(arguments).env(LOCATION, self.location);
-        command.stdin(stdin).stdout(stdout).kill_on_drop(true);
+        let failed = |problem: String| io::Error::other(format!("{} {problem}", program.display()));
+        // It stays in this process group, because it may ask for a password at the terminal.
+        let mut store = Program::new(program);
+        store.command().args(arguments).env(LOCATION, self.location);
+        store.command().stdin(stdin).stdout(stdout);
+        let started = store.start();
+        let mut running = started.map_err(|error| failed(format!("cannot be started: {error}")))?;
         let limit = Duration::from_secs(CALL_MINUTES * 60);
-        let problem = match tokio::time::timeout(limit, command.status()).await {
+        let ended = tokio::time::timeout(limit, running.wait()).await;
+        let problem = match ended {
             Ok(Ok(status)) if status.success() => return Ok(()),
-            Ok(Ok(status)) => format!("failed ({status})"),
-            Ok(Err(error)) => format!("cannot be started: {error}"),
+            Ok(Ok(status)) => match running.start_failure() {
+                Some(cause) => format!("cannot be started: {cause}"),
+                None => format!("failed ({status})"),
+            },
+            Ok(Err(error)) => return Err(error),
             Err(_) => format!("did not end within {CALL_MINUTES} minutes"),
         };
-        Err(io::Error::other(format!("{} {problem}", program.display())))
+        running.stop().await;
+        Err(failed(problem))
     }
 }
 

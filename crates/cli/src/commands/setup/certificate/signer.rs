@@ -2,12 +2,12 @@
 //! certificate. A timer runs this, so nobody would notice a bad certificate before it is in use.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use credential::pki::bundle::Bundle;
 use credential::pki::certificate::Holder;
 use domain::UnixMs;
+use supervisor::Program;
 
 use super::files::CertificateFile;
 use crate::bootstrap::certificates::{CaRole, read_bundle, utc};
@@ -64,8 +64,9 @@ impl<'a> SigningCommand<'a> {
         };
         let refused = |problem: String| failed(format!("printed no usable certificate: {problem}"));
         // Never search PATH for a bare name.
-        let mut command = Command::new(Path::new(".").join(self.program));
-        let pem = custody::run_hook(command.arg(&holder), request.trim_end(), TIME_LIMIT);
+        let mut signer = Program::new(&Path::new(".").join(self.program));
+        signer.command().arg(&holder);
+        let pem = custody::run_hook(signer, request.trim_end(), TIME_LIMIT);
         let chain = Bundle::from_pem(&pem.map_err(failed)?);
         let chain = chain.map_err(|error| refused(error.to_string()))?;
         let new = CertificateFile::from_chain(self.old.path.clone(), chain).map_err(refused)?;

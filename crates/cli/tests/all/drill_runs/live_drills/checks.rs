@@ -9,6 +9,7 @@ use super::always_open::{self, CLOSES, OPENS, set_clock};
 use super::shadow::{begin, cluster_with, grant};
 use super::{claims, report, start};
 use crate::cluster::{Cluster, RunningCommand};
+use crate::command_line::programs::{ESCAPES, descendants, wait_until_ended};
 use crate::drill_runs::scripts::S2;
 use crate::exit::{DONE, LOSS, PRE_CHECK};
 
@@ -55,14 +56,17 @@ fn a_check_runs_at_each_stage_and_its_failure_fails_the_drill() {
 }
 
 #[test]
-fn a_resumed_run_does_not_claim_a_check_that_was_interrupted() {
+fn a_killed_runner_leaves_no_descendant_and_its_resumed_run_does_not_claim_the_check() {
     let (cluster, _grpc) = cluster_with("");
     grant(&cluster);
-    write_program(&cluster, "[ $TIDEMARK_DRILL_STAGE != during ] || sleep 600");
+    let body = format!("[ $TIDEMARK_DRILL_STAGE = during ] || exit 0{ESCAPES}sleep 600");
+    write_program(&cluster, &body);
     let flags = ["shadow-own", "--check", "own-test"];
     let mut killed = begin(&cluster, &flags);
     killed.until("during the drill has started");
+    let ids = descendants(&cluster);
     drop(killed);
+    wait_until_ended(&ids);
     let (code, output) = begin(&cluster, &flags).end();
     assert_eq!(code, DONE, "{output}");
     let report = report(&cluster.path("shadow-own"));
@@ -72,6 +76,28 @@ fn a_resumed_run_does_not_claim_a_check_that_was_interrupted() {
     assert!(output.contains("evidence/report.html"), "{output}");
     assert!(!output.contains("BASIS"), "{output}");
     cluster.expect(&["drill", "list"], DONE, &["PASS", "was not tested"]);
+}
+
+#[test]
+fn no_descendant_of_a_check_lives_to_see_the_next_stage() {
+    let (cluster, _grpc) = cluster_with("");
+    grant(&cluster);
+    // One stage exits, and one runs into its time limit.
+    let body = format!(
+        "for id in $(cat ids); do ! kill -0 $id || exit 9; done{ESCAPES}\
+         [ $TIDEMARK_DRILL_STAGE != during ] || timeout 120 sleep 110"
+    );
+    write_program(&cluster, &body);
+    let flags = ["shadow-own", "--check", "own-test", "--check-timeout", "5s"];
+    let (code, output) = begin(&cluster, &flags).end();
+    assert_eq!(code, LOSS, "{output}");
+    let report = report(&cluster.path("shadow-own"));
+    let expected = [
+        "exit status: 0",
+        "stopped at its time limit",
+        "exit status: 0",
+    ];
+    assert_eq!(field(&report, "detail"), expected);
 }
 
 #[test]
