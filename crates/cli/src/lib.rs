@@ -31,9 +31,12 @@ pub fn run(flags: Tidemark) -> Pin<Box<dyn Future<Output = Exit>>> {
 async fn run_and_report(flags: Tidemark) -> Exit {
     let output = Output::new(flags.output);
     let is_watch = flags.command.is_watch();
-    let result = tokio::select! {
-        result = flags.command.run(output) => result,
-        () = stdout::closed(), if is_watch => Ok(()),
+    let result = match flags.inputs.check() {
+        Ok(()) => tokio::select! {
+            result = flags.command.run(output) => result,
+            () = stdout::closed(), if is_watch => Ok(()),
+        },
+        Err(wrong_kind) => Err(wrong_kind),
     };
     let failed = report(result, output);
     document::finish(failed.as_ref());

@@ -15,7 +15,9 @@ use crate::commands::setup::{certificate, demo, dev, init, manual, protos, serve
 use crate::exit::Failure;
 use crate::render::{Format, Output, document};
 
+mod file_kind;
 pub mod help;
+pub mod input_files;
 mod streams;
 pub mod usage;
 
@@ -29,6 +31,9 @@ pub struct Tidemark {
     pub output: Format,
     #[command(subcommand)]
     pub command: Command,
+    /// The files that the arguments name.
+    #[arg(skip)]
+    pub inputs: input_files::InputFiles,
 }
 
 impl Tidemark {
@@ -52,7 +57,9 @@ impl Tidemark {
     fn parse_with(command: &mut clap::Command) -> Result<Self, clap::Error> {
         let matches = command.try_get_matches_from_mut(std::env::args_os())?;
         streams::assign(command, &matches)?;
-        Self::from_arg_matches(&matches).map_err(|error| error.format(command))
+        let inputs = input_files::InputFiles::collect(command, &matches);
+        let flags = Self::from_arg_matches(&matches).map_err(|error| error.format(command))?;
+        Ok(Self { inputs, ..flags })
     }
 }
 

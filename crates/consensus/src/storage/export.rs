@@ -43,6 +43,12 @@ fn context(record: u64) -> [u8; 15] {
     context
 }
 
+/// Whether a file that begins with these bytes is an exported log.
+#[must_use]
+pub fn is_log(beginning: &[u8]) -> bool {
+    frame::begins(beginning, &context(0))
+}
+
 /// Exports the log from its first unpurged entry through `last`, which must be committed. Blocks.
 ///
 /// # Errors

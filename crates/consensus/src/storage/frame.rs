@@ -144,6 +144,11 @@ impl Next {
     }
 }
 
+/// Whether the bytes start with an intact frame of this context.
+pub(crate) fn begins(mut bytes: &[u8], context: &[u8]) -> bool {
+    matches!(read(&mut bytes, context), Ok(Next::Payload(_)))
+}
+
 /// Reads the next framed payload.
 ///
 /// # Errors

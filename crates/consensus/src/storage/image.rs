@@ -195,6 +195,12 @@ pub(crate) fn at<T>(file: &Path, result: io::Result<T>) -> Result<T, Error> {
 /// The extension of a file while it is being written.
 pub(crate) const UNFINISHED: &str = "unfinished";
 
+/// Whether a file that begins with these bytes is a state file.
+#[must_use]
+pub fn is_image(beginning: &[u8]) -> bool {
+    frame::begins(beginning, &context(0))
+}
+
 fn context(record: u64) -> [u8; 14] {
     let mut context = *b"image\0\0\0\0\0\0\0\0\0";
     if let Some((_, suffix)) = context.split_last_chunk_mut::<8>() {
