@@ -65,6 +65,8 @@ async fn prepare(flags: &Start, output: Output) -> Result<Runner<'_>, Failure> {
     if flags.restore.keys.is_some() || !flags.restore.audit.is_empty() {
         return Err(Failure::usage("--keys and --audit need --kind restore"));
     }
+    // Before a node is called, or a folder is created.
+    checks::Checks::from_flags(flags)?;
     if flags.kind == DrillKind::Shadow {
         let (folder, session) = shadow::folder_and_id(flags).await?;
         return Runner::new(flags, folder, session, output).await;
