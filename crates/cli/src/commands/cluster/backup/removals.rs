@@ -25,7 +25,8 @@ pub(super) struct LaterRemovals {
     /// The backup's state, with the items.
     pub(super) state: State,
     pub(super) count: usize,
-    /// The removals in the trails, without the holds that the backup carries over.
+    /// The removals in the trails, without the holds that the backup carries over. A preview omits
+    /// these, and `trail_warnings`.
     pub(super) from_trails: Vec<MustRepeat>,
     /// The time up to which signed records show every removal; zero if there is none.
     pub(super) covered_until: UnixMs,
@@ -117,6 +118,9 @@ impl LaterRemovals {
         Ok(Self {
             state,
             count,
+            from_trails: Vec::new(),
+            covered_until,
+            trail_warnings: Vec::new(),
             warnings,
         })
     }
