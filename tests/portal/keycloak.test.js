@@ -249,6 +249,12 @@ describe("Keycloak and age", needs("keycloak", "age"), () => {
       }
     });
 
+    test("a person whose last app is deleted must add another", async () => {
+      const path = `/users/${subOf("sha.five")}/credentials`;
+      for (const { id, type } of await administer("GET", path)) if (type === "otp") await administer("DELETE", `${path}/${id}`);
+      assert.match((await logIn({ ...imported("sha.five"), app: undefined })).refusal, /Mobile Authenticator Setup/);
+    });
+
     test("a person who had mailed codes must add an app to their new password", async () => {
       await administer("PUT", `/users/${subOf(wong.id)}/reset-password`, { type: "password", value: PASSWORD, temporary: false });
       assert.match((await logIn({ id: wong.id, password: PASSWORD })).refusal, /Mobile Authenticator Setup/);

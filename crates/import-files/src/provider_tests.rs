@@ -282,6 +282,15 @@ fn columns_about_something_else_suspend_nobody() {
 }
 
 #[test]
+fn only_status_column_is_an_error_if_none_of_its_values_is_known() {
+    let text = "id,name,Days inactive,Employment status\nA,A,1,Employed\nB,B,45,Retired\n";
+    let files = read_text(text);
+    let problems = format!("{:?}", files.problems);
+    assert_eq!(files.problems.len(), 2, "{problems}");
+    assert_contains(&problems, &["Employed", "Retired", "is not a known status"]);
+}
+
+#[test]
 fn column_that_may_hide_leavers_gets_a_warning() {
     let text =
         "id,name,Enabled,Contract status,LockedOut,End date\nA,A,True,Fixed,True,2001-02-03\n";

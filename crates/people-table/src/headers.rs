@@ -32,10 +32,11 @@ const BARRED: [&str; 7] = [
     "archived",
 ];
 /// Words that make a header describe something else than the person's access, as in `MFA status`.
-const OTHER_SUBJECTS: [&str; 17] = [
+const OTHER_SUBJECTS: [&str; 18] = [
     "2fa",
     "2sv",
     "change",
+    "days",
     "last",
     "licen",
     "mail",

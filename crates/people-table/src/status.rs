@@ -337,7 +337,10 @@ impl StatusReader {
                 Ok(is_barred) => {
                     column.is_status |= !cell.value.is_empty();
                     column.has_barred |= is_barred;
-                    self.present.insert(name);
+                    // A guess must not silence the warning that the table has no status.
+                    if matches!(header, StatusHeader::Certain(_)) {
+                        self.present.insert(name);
+                    }
                     if is_barred && status.inactive.is_none() {
                         status.inactive = Some(Cause::new(&cell.header, &cell.value));
                     }
@@ -364,11 +367,13 @@ impl StatusReader {
             ignored: self.ignored.iter().cloned().collect(),
             ..StatusReview::default()
         };
+        // Without another status, a column that is named like one is all that marks the leavers.
+        let needs_status = !self.has_status() && !self.mapped.contains(&"status");
         for (header, column) in &self.doubtful {
             if column.has_barred {
                 review.applied.push(header.clone());
             }
-            if column.is_status {
+            if column.is_status || (column.is_likely && needs_status) {
                 review.unknown.extend(column.unknown.iter().cloned());
             } else if column.is_likely && !column.unknown.is_empty() {
                 review.unread.push(header.clone());

@@ -240,7 +240,11 @@ pub fn shell_syntax(path: &Path) -> Result<(), Defect> {
     // These words can change the syntax of the rest, or hand it to another language.
     let is_plain = |text: &&str| {
         let mut words = text.split_whitespace();
-        !words.any(|word| ["exec", "shopt", "alias"].contains(&word.trim_matches(['"', '\''])))
+        // An installer keeps its data after an `exit`.
+        let mut earlier_lines = text.trim_end().lines().rev().skip(1);
+        !earlier_lines.any(|line| line.split(' ').next() == Some("exit"))
+            && !words
+                .any(|word| ["exec", "shopt", "alias"].contains(&word.trim_matches(['"', '\''])))
     };
     let script = text
         .as_deref()

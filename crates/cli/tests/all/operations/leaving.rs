@@ -46,7 +46,7 @@ fn populated() -> Cluster {
     let file = format!(
         "participant,id,class,name,email,login_name,roles,leaving_date,password_hash,totp_secret,card,card_password_phc
 F1,ANN,user,Ann Lee,ann@f1.example,Ann.Lee,books/viewer books/closer,2099-06-30,{both}
-F1,ROOT,user,R,,,realm-management/realm-admin,,{both}
+F1,ROOT,user,${{HOME}},,,realm-management/realm-admin,,{both}
 F1,SALTED,user,S,,,,,{SALTED_SHA},{SEED},,
 F1,CARD,user,C,,,,,,,K1,{hash}
 F1,HALF,user,H,half@f1.example,,,,{hash},,,
@@ -102,7 +102,9 @@ impl Exported {
             let file = cluster.path(out).join(one["file"].as_str().unwrap());
             let bytes = fs::read(file).unwrap();
             assert!(!is_secret(&String::from_utf8_lossy(&bytes)));
-            serde_json::from_slice(&age::decrypt(&key, &bytes).unwrap()).unwrap()
+            let json = age::decrypt(&key, &bytes).unwrap();
+            assert!(!json.contains(&b'$'), "Keycloak would expand a placeholder");
+            serde_json::from_slice(&json).unwrap()
         });
         let realms: Vec<Value> = realms.collect();
         let files = fs::read_dir(cluster.path(out)).unwrap();
@@ -207,6 +209,7 @@ fn nobody_gains_access_by_an_export_even_after_the_backup() {
         exported.user("Ann.Lee")["clientRoles"]["books"],
         json!(["viewer"])
     );
+    assert_eq!(exported.user("ROOT")["firstName"], "${HOME}");
     let roles = &exported.user("ROOT")["clientRoles"];
     assert!(roles["realm-management"].is_null() && roles["tidemark:realm-management"].is_array());
     assert_eq!(exported.realms[1]["duplicateEmailsAllowed"], true);

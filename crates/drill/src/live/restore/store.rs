@@ -1,13 +1,15 @@
 //! Fetches a cluster's newest backup from the backup job's store. It never writes there.
 
+use std::fmt::Display;
 use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use supervisor::Program;
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::process::Command;
+use tokio::net::unix::pipe;
 use toolkit::exit::{Failure, file_failure};
 
 /// The limit for the whole fetch. The backup job allows each transfer as long.
@@ -119,18 +121,20 @@ impl BackupStore {
         to: &mut (impl AsyncWrite + Unpin),
     ) -> io::Result<u64> {
         let name = program.display();
-        let mut command = Command::new(program);
-        command
-            .args(arguments)
-            .env("TIDEMARK_BACKUP_TO", &self.place);
-        command
-            .env_remove("TIDEMARK_UNWRAP_WITH")
-            .kill_on_drop(true);
-        let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
-        let mut child = child.map_err(|error| io::Error::other(format!("{name}: {error}")))?;
-        let stdout = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let (reader, writer) = io::pipe()?;
+        let mut supervised = Program::leaving_descendants_on_success(program);
+        let command = supervised.command().args(arguments);
+        command.env("TIDEMARK_BACKUP_TO", &self.place);
+        command.env_remove("TIDEMARK_UNWRAP_WITH");
+        command.stdin(Stdio::null()).stdout(writer);
+        let failed = |cause: &dyn Display| io::Error::other(format!("{name}: {cause}"));
+        let mut running = supervised.start().map_err(|error| failed(&error))?;
+        let stdout = pipe::Receiver::from_owned_fd(reader.into())?;
         let bytes = copy(stdout, limit, to).await?;
-        let status = child.wait().await?;
+        let status = running.wait().await?;
+        if let Some(defect) = running.start_failure() {
+            return Err(failed(&defect));
+        }
         if !status.success() {
             return Err(io::Error::other(format!("{name} ended with {status}")));
         }

@@ -102,8 +102,9 @@ impl ArchiveStore<'_> {
         stdout: Stdio,
     ) -> io::Result<()> {
         let failed = |problem: String| io::Error::other(format!("{} {problem}", program.display()));
-        // It stays in this process group, because it may ask for a password at the terminal.
-        let mut store = Program::new(program);
+        // It stays in this process group, because it may ask for a password at the terminal. Its next
+        // call may need an agent or a mount that this one starts.
+        let mut store = Program::leaving_descendants_on_success(program);
         store.command().args(arguments).env(LOCATION, self.location);
         store.command().stdin(stdin).stdout(stdout);
         let started = store.start();

@@ -5,11 +5,13 @@ use std::path::PathBuf;
 
 use credential::keys::keyring::Keyring;
 use domain::access::registration::{CallerId, OPERATORS_MIN, restore};
-use domain::audit::RepeatReason;
+use domain::audit::{Kind, RepeatReason, Row};
+use domain::auth::factor::Method;
 use domain::removal::ledger::{self, Cause, ITEMS_MAX};
+use domain::removal::lost::CHANGES_MAX;
 use domain::removal::{AccessTarget, MustRepeat, Removal, hold};
 use domain::topology::backup;
-use domain::{OperatorId, State, UnixMs};
+use domain::{AccountId, OperatorId, State, UnixMs};
 use evidence::export::dropped::{
     DroppedRemovals, KnownChain, TrailError, TrailReader, unsettled_branches,
 };
@@ -33,6 +35,8 @@ pub(super) struct LaterRemovals {
     /// The part of `warnings` that is about the files.
     pub(super) trail_warnings: Vec<String>,
     pub(super) warnings: Vec<String>,
+    /// The people who replaced their password or app after the backup. Only a preview has them.
+    pub(super) replaced: BTreeSet<AccountId>,
 }
 
 impl LaterRemovals {
@@ -95,6 +99,7 @@ impl LaterRemovals {
             trail_warnings,
             covered_until,
             warnings,
+            replaced: BTreeSet::new(),
         })
     }
 
@@ -110,6 +115,13 @@ impl LaterRemovals {
         let items = take_items(&mut found);
         let (mut warnings, covered_until) = (found.warnings, found.covered_until);
         warnings.extend(gap_warnings(trails, opened, covered_until));
+        if !found.changes.is_complete {
+            warnings.push(format!(
+                "the trail has more than {CHANGES_MAX} changes, so a password that one of the older \
+                 ones replaced works again: take a new backup"
+            ));
+        }
+        let replaced = found.changes.rows.iter().filter_map(replacer).collect();
         let known = items.iter().map(|item| item.at).chain(now);
         let (now, count) = (known.fold(covered_until, Ord::max), items.len());
         let mut state = State::clone(&opened.state);
@@ -122,8 +134,16 @@ impl LaterRemovals {
             covered_until,
             trail_warnings: Vec::new(),
             warnings,
+            replaced,
         })
     }
+}
+
+/// Returns the account, if the record replaces its password or app.
+fn replacer(row: &Row) -> Option<AccountId> {
+    let is_password = row.kind == Kind::PasswordChanged && row.method != Some(Method::Smartcard);
+    let replaces = is_password || matches!(row.kind, Kind::ChannelReplaced | Kind::Initiated);
+    row.account.clone().filter(|_| replaces)
 }
 
 /// Whoever restores has the key file and could sign anything, so unsigned records count.

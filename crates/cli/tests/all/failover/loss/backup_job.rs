@@ -114,6 +114,19 @@ fn failed_verifications_delete_no_verified_copy_even_if_the_jobs_state_is_lost()
 }
 
 #[test]
+fn copy_without_a_marker_displaces_another_only_once_a_node_has_verified_it() {
+    let cluster = with_job();
+    let names = back_up_three_times(&cluster, &[("TIDEMARK_BACKUP_KEEP", "3")]);
+    fs::remove_dir_all(cluster.path("job")).unwrap();
+    fs::write(cluster.path(FOLDER).join(&names[2]), "cut short").unwrap();
+    let body = format!("[ \"$2\" != take ] || exit 5\nexec '{TIDEMARK}' \"$@\"");
+    let failing = program(&cluster, "failing", &body);
+    let settings = [("TIDEMARK_BIN", &*failing), ("TIDEMARK_BACKUP_KEEP", "1")];
+    expect_job(&cluster, &settings, 5, &format!("deleted {}", names[0]));
+    assert_eq!(copies(&cluster), names[1..]);
+}
+
+#[test]
 fn folder_store_removes_its_own_partial_file_and_no_other() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("old"), "kept").unwrap();

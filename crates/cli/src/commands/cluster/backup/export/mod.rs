@@ -9,6 +9,7 @@ mod person;
 mod realm;
 mod report;
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -48,6 +49,7 @@ pub(super) fn run(flags: &Export, output: Output) -> Result<(), Failure> {
     }
     let mut exporter = Exporter {
         state: &later.state,
+        replaced: &later.replaced,
         keyring,
         recipient: recipient.as_ref(),
         report: Report::default(),
@@ -93,8 +95,14 @@ fn real_time(opened: &VerifiedBackup) -> Result<Option<UnixMs>, Failure> {
     Ok(Some(now))
 }
 
+/// Returns JSON without a `$`. Keycloak's file import replaces `${NAME}` with its own variables.
+fn literal(value: &serde_json::Value) -> String {
+    value.to_string().replace('$', "\\u0024")
+}
+
 struct Exporter<'a> {
     state: &'a State,
+    replaced: &'a BTreeSet<AccountId>,
     keyring: &'a Keyring,
     recipient: &'a dyn age::Recipient,
     report: Report,
@@ -150,11 +158,12 @@ impl<'a> Exporter<'a> {
         let mut out = file.map_err(failed)?;
 
         // A firm may be large, so its users follow the settings one at a time.
-        let settings = realm.settings().to_string();
+        let settings = literal(&realm.settings());
         let open = settings.strip_suffix('}').unwrap_or(&settings);
         write!(out, "{open},\"users\":[").map_err(failed)?;
         let mut users = UserWriter {
             state: self.state,
+            replaced: self.replaced,
             keyring: self.keyring,
             realm: &realm,
             report: &mut self.report,
@@ -162,7 +171,7 @@ impl<'a> Exporter<'a> {
         };
         for (index, (account, barrier)) in people.into_iter().enumerate() {
             let separator = if index == 0 { "" } else { "," };
-            let user = users.user(account, barrier)?;
+            let user = literal(&users.user(account, barrier)?);
             write!(out, "{separator}\n{user}").map_err(failed)?;
         }
         out.write_all(b"\n]}\n").map_err(failed)?;

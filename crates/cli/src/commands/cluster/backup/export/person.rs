@@ -1,6 +1,6 @@
 //! Converts an account to Keycloak's user, and reports whatever stays behind.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use credential::keys::keyring::Keyring;
 use domain::auth::factor::{Channel, Method};
@@ -10,7 +10,7 @@ use domain::directory::account::{Account, Class};
 use domain::removal::{AccessTarget, Removal, hold};
 use domain::schedule::calendar::Day;
 use domain::sso::subject::SubjectId;
-use domain::{State, UnixMs};
+use domain::{AccountId, State, UnixMs};
 use serde_json::{Value, json};
 
 use super::credentials;
@@ -21,6 +21,8 @@ use crate::exit::Failure;
 /// Converts the people of one realm.
 pub(super) struct UserWriter<'a> {
     pub(super) state: &'a State,
+    /// The people whose password or app is newer than the backup.
+    pub(super) replaced: &'a BTreeSet<AccountId>,
     pub(super) keyring: &'a Keyring,
     pub(super) realm: &'a Realm<'a>,
     pub(super) report: &'a mut Report,
@@ -35,6 +37,11 @@ impl UserWriter<'_> {
         barrier: Option<Barrier>,
     ) -> Result<Value, Failure> {
         let mut credentials = self.apps(account)?;
+        // The person may have replaced them because somebody else knows them.
+        let is_outdated = self.replaced.contains(&account.id);
+        if is_outdated {
+            credentials.clear();
+        }
         let has_app = !credentials.is_empty();
         // Keycloak asks for a code only from people who have an app. Anybody else would get in with
         // the password alone.
@@ -50,7 +57,9 @@ impl UserWriter<'_> {
             self.count.can_log_in += 1;
         } else {
             self.count.set_up_again += 1;
-            let text = if has_app {
+            let text = if is_outdated {
+                "the password or the app was replaced after the backup, so both stay behind"
+            } else if has_app {
                 "Keycloak lacks the password's hash function, so only the app moves"
             } else {
                 "no app moves, so the password stays behind too"

@@ -20,6 +20,8 @@ pub(super) const USER_ID: &str = "user_id";
 pub(super) const CLASS: &str = "class";
 pub(super) const LEAVING_DATE: &str = "leaving_date";
 
+const BROWSER_FLOW: &str = "password and app";
+
 /// One firm's realm.
 pub(super) struct Realm<'a> {
     state: &'a State,
@@ -92,6 +94,8 @@ impl<'a> Realm<'a> {
             "passwordPolicy": format!("length({length})"),
             "ssoSessionIdleTimeout": policy.token_idle_ms / 1_000,
             "ssoSessionMaxLifespan": policy.token_life_ms / 1_000,
+            "authenticationFlows": browser_flow(),
+            "browserFlow": BROWSER_FLOW,
             "components": user_profile(),
             "clients": Value::from_iter(applications().map(client).chain([password_grant])),
             "roles": { "client": BTreeMap::from_iter(roles) },
@@ -151,6 +155,34 @@ fn client(application: &Application) -> Value {
     })
 }
 
+/// Requires an app. Keycloak's own flow accepts the password alone from whoever deletes their last one.
+fn browser_flow() -> Value {
+    let flow = |alias: &str, steps: [Value; 2]| {
+        json!({
+            "alias": alias,
+            "providerId": "basic-flow",
+            "topLevel": alias == BROWSER_FLOW,
+            "authenticationExecutions": steps,
+        })
+    };
+    let step = |authenticator: &str, requirement: &str, priority: u8| json!({ "authenticator": authenticator, "requirement": requirement, "priority": priority });
+    let forms = "password and app forms";
+    let show_forms = json!({
+        "authenticatorFlow": true,
+        "flowAlias": forms,
+        "requirement": "ALTERNATIVE",
+        "priority": 20,
+    });
+    let password = step("auth-username-password-form", "REQUIRED", 10);
+    json!([
+        flow(
+            BROWSER_FLOW,
+            [step("auth-cookie", "ALTERNATIVE", 10), show_forms]
+        ),
+        flow(forms, [password, step("auth-otp-form", "REQUIRED", 20)]),
+    ])
+}
+
 /// Declares the users' fields. By default, Keycloak would demand a last name and an address at the
 /// first login, and let people change both.
 fn user_profile() -> Value {
@@ -186,6 +218,7 @@ pub(super) fn report_differences(state: &State, report: &mut Report) {
         ),
         (policy.access_review_days.is_some(), "access reviews"),
         (true, "a second person's approval of changes"),
+        (true, "the lasting lock after many failures"),
     ];
     for (_, text) in rules.into_iter().filter(|(applies, _)| *applies) {
         report.add_general(Kind::NotEnforced, text);
