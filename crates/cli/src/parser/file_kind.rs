@@ -205,7 +205,7 @@ impl FileKind {
     pub(super) fn advice(self, path: &str) -> String {
         let command = self.describe().1.replace("FILE", path);
         if self == Self::PrivateKey {
-            return "keep it private; only a profile or a configuration names it".to_owned();
+            return "keep it private; its certificate is the .pem file from tidemark certificate issue".to_owned();
         }
         if self == Self::BundleReport {
             return format!("to verify the bundle beside it, run tidemark {command}");
