@@ -7,7 +7,7 @@ use std::io::{self, Read as _, Seek as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use clap::{ArgMatches, Command};
+use clap::{Arg, ArgMatches, Command};
 use rustix::pipe::{SpliceFlags, tee};
 use zeroize::Zeroizing;
 
@@ -64,6 +64,8 @@ const ARGUMENTS: &[(&str, &str, Content)] = &[
     ("dev", "portal_config", Own(&[PortalConfig])),
     ("drill", "file", Own(&[Drill])),
     ("drill start", "check", PROGRAM),
+    ("drill start", "store", Own(&[Backup])),
+    ("drill start", "store_program", PROGRAM),
     ("drill start", "via_ca", Own(&[Certificate])),
     ("drill verify", "node_ca", Own(&[Certificate])),
     // The command itself explains why an unsigned report cannot stand in for a bundle.
@@ -116,10 +118,16 @@ impl InputFiles {
             (command, matches) = (child, inner);
         }
         let (name, mut files) = (words.join(" "), Vec::new());
-        for arg in command.get_arguments().filter(|arg| is_path(arg)) {
+        // A backup store may be a path, or the name of a remote.
+        let is_store =
+            |arg: &Arg| name == "drill start" && arg.get_id().as_str().starts_with("store");
+        for arg in command
+            .get_arguments()
+            .filter(|arg| is_path(arg) || is_store(arg))
+        {
             let id = arg.get_id().as_str();
-            let paths = matches.get_many::<PathBuf>(id).into_iter().flatten();
-            files.extend(paths.filter_map(|path| Some((path.clone(), content(&name, id)?))));
+            let paths = matches.get_raw(id).into_iter().flatten();
+            files.extend(paths.filter_map(|path| Some((path.into(), content(&name, id)?))));
         }
         Self(files)
     }
