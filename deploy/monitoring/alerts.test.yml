@@ -403,6 +403,22 @@ tests:
               summary: No drill has passed recently.
               runbook: docs/runbooks/alerts.md#no-drill-has-passed
 
+  - name: a restore drill is overdue until one passes at minute 70
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_ready{job="tidemark",instance="a"}', values: '1x80'}
+      - {series: 'tidemark_restore_drill_age_seconds{job="tidemark",instance="a"}', values: '700000x69 60x10'}
+      - {series: 'tidemark_restore_drill_interval_seconds{job="tidemark",instance="a"}', values: '691200x80'}
+    alert_rule_test:
+      - alertname: TidemarkRestoreDrillOverdue
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: warning, code: RESTORE_DRILL_OVERDUE}
+            exp_annotations:
+              summary: No restore drill has passed recently.
+              runbook: docs/runbooks/restore-drill.md#what-can-go-wrong
+      - {alertname: TidemarkRestoreDrillOverdue, eval_time: 71m}
+
   - name: one node cannot unwrap its key file for ten minutes, and another for one
     interval: 1m
     input_series:

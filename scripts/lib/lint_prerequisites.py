@@ -39,7 +39,7 @@ ESSENTIAL = {"bsdutils", "util-linux"}
 EXCEPTIONS = {
     # They run inside the machines, whose image has them.
     "black-start": {"curl", "openssl"},
-    "deployment": {"curl", "openssh-client"},
+    "deployment": {"curl", "default-jre-headless", "nodejs", "openssh-client"},
     # It imports the year's mail relay, but starts none.
     "histories": {"openssl"},
     # These only download the prerequisite, whose absence `lacks` reports.
