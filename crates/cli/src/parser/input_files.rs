@@ -2,17 +2,17 @@
 //!
 //! Each reader would only find that the file is not its own, and call it damaged or invalid.
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use clap::{Arg, ArgMatches, Command};
+use clap::{ArgMatches, Command};
 use rustix::pipe::{SpliceFlags, tee};
 use zeroize::Zeroizing;
 
 use super::file_kind::FileKind::{self, *};
-use super::streams::is_path;
 use crate::exit::Failure;
 use crate::stream;
 
@@ -118,16 +118,14 @@ impl InputFiles {
             (command, matches) = (child, inner);
         }
         let (name, mut files) = (words.join(" "), Vec::new());
-        // A backup store may be a path, or the name of a remote.
-        let is_store =
-            |arg: &Arg| name == "drill start" && arg.get_id().as_str().starts_with("store");
-        for arg in command
-            .get_arguments()
-            .filter(|arg| is_path(arg) || is_store(arg))
-        {
+        for arg in command.get_arguments() {
             let id = arg.get_id().as_str();
-            let paths = matches.get_raw(id).into_iter().flatten();
-            files.extend(paths.filter_map(|path| Some((path.into(), content(&name, id)?))));
+            let paths = matches.try_get_many::<PathBuf>(id).ok().flatten();
+            // A backup store is text, because it may name a remote.
+            let texts = matches.try_get_many::<OsString>(id).ok().flatten();
+            let texts = texts.into_iter().flatten().map(PathBuf::from);
+            let paths = paths.into_iter().flatten().cloned().chain(texts);
+            files.extend(paths.filter_map(|path| Some((path, content(&name, id)?))));
         }
         Self(files)
     }

@@ -119,7 +119,7 @@ fn replace_dash(arg: Arg, stream: Option<&'static str>) -> Arg {
     arg.value_parser(parser)
 }
 
-pub(super) fn is_path(arg: &Arg) -> bool {
+fn is_path(arg: &Arg) -> bool {
     arg.get_value_parser().type_id() == ValueParser::path_buf().type_id()
 }
 

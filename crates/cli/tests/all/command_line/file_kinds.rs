@@ -214,6 +214,10 @@ fn every_command_names_the_kind_of_a_wrong_file_and_a_command_that_reads_it() {
             "checksum",
         ),
         (
+            "tidemark drill start --kind restore --keys nodes/1/keys.toml --store files/main.log",
+            "is a log export, not a backup",
+        ),
+        (
             "head -c 500 files/main.log | tidemark log list -",
             "damaged",
         ),

@@ -340,7 +340,7 @@ impl<'a> RestoreRun<'a> {
     /// Notes up to when signed audit records show every removal.
     pub fn set_signed_until(&mut self, until: UnixMs) {
         let backup = self.facts.backup.as_ref();
-        self.facts.signed_until = Some(until).filter(|_| backup.is_some_and(|it| it.at < until));
+        self.facts.signed_until = backup.is_some_and(|it| it.at < until).then_some(until);
     }
 
     /// Leaves the login untested, for this reason.
