@@ -44,14 +44,27 @@ pub struct RunRecord {
 pub struct RestoreRecord {
     /// The cluster whose backup the runner looked for.
     pub cluster: String,
+    /// Whether the operator named one file, which may not be the store's newest.
+    pub is_backup_chosen: bool,
     /// The backup, once it was decrypted and verified.
     pub backup: Option<RestoredBackup>,
+    /// The people on the copy, once it runs.
+    pub people: Option<RestoredPeople>,
     /// The time from the start of the fetch until the canary had logged in.
     pub login_after_ms: Option<u64>,
     /// The time up to which signed audit records show every removal, if that is after the backup.
     pub signed_until: Option<UnixMs>,
     /// The parts of a real restore that this kind of drill leaves out.
     pub left_out: Vec<String>,
+}
+
+/// A count of the copy's people. A canary can log in even if none of them can.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredPeople {
+    /// All but the deleted ones.
+    pub total: u64,
+    /// Those whom the login rules and the holds would admit during a session.
+    pub admitted: u64,
 }
 
 /// The backup that a restore drill used.

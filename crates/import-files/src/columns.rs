@@ -197,7 +197,9 @@ pub(super) fn read(
         ));
     }
     let (layout, mut survey) = (options.layout(), TableSurvey::default());
-    let mut statuses = StatusReader::new(options.columns.iter().map(|one| one.column).collect());
+    let reader = || StatusReader::new(options.columns.iter().map(|one| one.column).collect());
+    // The second one also reads the excluded rows, whose problems do not count.
+    let (mut statuses, mut all_statuses) = (reader(), reader());
     let read = read_file(
         file,
         source.encoding,
@@ -213,6 +215,10 @@ pub(super) fn read(
             let names = ["name", "display_name"].map(|name| value(name).map(str::to_owned));
             let watched = std::mem::take(&mut record.watched);
             let (mut person, cells) = read_person(record, options);
+            if !options.excluded.is_empty() && !person.is_unreadable {
+                let status = all_statuses.read(person.row.line, &cells, &watched);
+                person.row.suspended |= status.inactive.is_some();
+            }
             if !people.leave_out(&person) {
                 if !person.is_unreadable {
                     let [name, display_name] = names.each_ref().map(Option::as_deref);

@@ -29,6 +29,8 @@ pub(super) struct People<'a> {
     claims: BTreeMap<Digest, u32>,
     /// The login names of the rows that are left out, which must not lead to somebody else.
     left_out: BTreeSet<Digest>,
+    /// The login names of the excluded rows that are not active.
+    barred: BTreeSet<Digest>,
 }
 
 impl<'a> People<'a> {
@@ -42,6 +44,7 @@ impl<'a> People<'a> {
             deferred: Vec::new(),
             claims: BTreeMap::new(),
             left_out: BTreeSet::new(),
+            barred: BTreeSet::new(),
         }
     }
 
@@ -67,6 +70,9 @@ impl<'a> People<'a> {
             return false;
         };
         self.left_out.insert(key(&row.login_name));
+        if row.suspended && person.other_object.is_none() && !row.login_name.is_empty() {
+            self.barred.insert(key(&row.login_name));
+        }
         self.claim(&row.login_name);
         self.claim_address(person);
         self.list_as_left_out(person, text);
@@ -174,7 +180,24 @@ impl<'a> People<'a> {
         }
         self.add_deferred();
         self.check_second_names();
+        self.suspend_twins();
         Ok(())
+    }
+
+    /// Two rows with one login name may be one person, whose block an exclusion must not drop.
+    fn suspend_twins(&mut self) {
+        let rows = self.files.rows.accounts.iter_mut();
+        let is_twin = |name: &str| !self.barred.is_empty() && self.barred.contains(&key(name));
+        for row in rows.filter(|row| is_twin(&row.login_name)) {
+            row.suspended = true;
+            if let Some(pending) = self.files.expiries.get_mut(&row.line) {
+                pending.is_suspended = true;
+            }
+            self.files.warnings.push(format!(
+                "{} arrives suspended, because the excluded row with that name is not active",
+                printable(&row.login_name)
+            ));
+        }
     }
 
     fn add_deferred(&mut self) {

@@ -291,6 +291,36 @@ fn only_status_column_is_an_error_if_none_of_its_values_is_known() {
 }
 
 #[test]
+fn other_words_for_a_leaver_are_read() {
+    for (header, value) in [
+        ("Deactivation date", "2001-03-01"),
+        ("Deletion time", "2001-03-01"),
+        ("Leave date", "2001-03-01"),
+        ("Contract end date", "2001-03-01"),
+        ("HR.Termination date", "2001-03-01"),
+        ("Leaver", "Yes"),
+        ("Deprovisioned", "true"),
+    ] {
+        let text = format!("id,name,Status,{header}\nA,A,ACTIVE,{value}\nB,B,ACTIVE,\n");
+        assert_eq!(suspended(&read_text(&text)), [true, false], "{header}");
+    }
+}
+
+#[test]
+fn excluding_the_blocked_one_of_two_rows_does_not_admit_the_person() {
+    let text = "user_id,email,name,blocked\ngoogle|1,lev@firm.example,L,\n\
+                auth0|1,lev@firm.example,L,true\nauth0|2,ann@firm.example,A,\n";
+    let mut options = options(&[]);
+    options.excluded = vec!["auth0|1".to_owned()];
+    let files = read_with(text, &options).unwrap();
+    assert_eq!(suspended(&files), [true, false]);
+    assert_contains(
+        &files.warnings.join("\n"),
+        &["lev@firm.example arrives suspended"],
+    );
+}
+
+#[test]
 fn column_that_may_hide_leavers_gets_a_warning() {
     let text =
         "id,name,Enabled,Contract status,LockedOut,End date\nA,A,True,Fixed,True,2001-02-03\n";

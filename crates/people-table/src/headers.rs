@@ -22,7 +22,7 @@ const SUBJECTS: [&str; 11] = [
     "用戶",
 ];
 /// Words for a person without access.
-const BARRED: [&str; 7] = [
+const BARRED: [&str; 9] = [
     "blocked",
     "suspended",
     "disabled",
@@ -30,7 +30,19 @@ const BARRED: [&str; 7] = [
     "terminated",
     "inactive",
     "archived",
+    "deprovisioned",
+    "leaver",
 ];
+/// Words for a person's last day, as in `HR termination date`.
+const LAST_DAYS: [&str; 5] = [
+    "terminationdate",
+    "leavedate",
+    "leavingdate",
+    "contractenddate",
+    "lastworkingday",
+];
+/// Words for the event that ends a person's access, as in `Deactivation date`.
+const ENDINGS: [&str; 3] = ["deactivation", "deletion", "suspension"];
 /// Words that make a header describe something else than the person's access, as in `MFA status`.
 const OTHER_SUBJECTS: [&str; 18] = [
     "2fa",
@@ -160,6 +172,7 @@ impl StatusHeader {
         let is_time = ["at", "on", "date", "time"]
             .iter()
             .any(|end| key.ends_with(*end));
+        let is_dated = key.ends_with("date") || key.ends_with("time");
         Some(match word {
             "status" | "狀態" => Self::Certain("status"),
             "enabled" | "active" => Self::Certain("enabled"),
@@ -168,9 +181,11 @@ impl StatusHeader {
             "deletedat" => Self::Certain("deleted_date_time"),
             "dn" => Self::Certain("distinguished_name"),
             _ if BARRED.contains(&word) => Self::Certain(BLOCKED),
+            _ if LAST_DAYS.iter().any(|one| key.ends_with(one)) => Self::Certain("leaving_date"),
             _ if has(&OTHER_SUBJECTS) => return None,
             _ if has(&["status", "狀態"]) => Self::Likely(STATUS_WORD),
             _ if has(&BARRED) && is_time => Self::Likely("deleted_date_time"),
+            _ if has(&ENDINGS) && is_dated => Self::Likely("deleted_date_time"),
             _ if has(&BARRED) => Self::Likely(BLOCKED),
             _ if key.ends_with("active") => Self::Likely("enabled"),
             _ if key.is_empty() || key.ends_with("state") => Self::Possible,

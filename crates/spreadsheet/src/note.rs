@@ -4,8 +4,8 @@ use std::fmt;
 
 /// Most items that a note lists.
 pub(super) const LISTED_MAX: usize = 10;
-/// Hidden rows are hard to find, so more of them are listed.
-const HIDDEN_ROWS_LISTED_MAX: usize = 200;
+/// Hidden rows are hard to find, and any ignored column may matter, so more of those are listed.
+const LONG_LIST_MAX: usize = 200;
 
 /// The subject of a note, for callers that explain it in another language.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -97,8 +97,8 @@ impl Note {
     }
 
     pub(super) fn push(&mut self, item: impl fmt::Display) {
-        let limit = match self.kind == NoteKind::HiddenRows {
-            true => HIDDEN_ROWS_LISTED_MAX,
+        let limit = match matches!(self.kind, NoteKind::HiddenRows | NoteKind::UnknownColumns) {
+            true => LONG_LIST_MAX,
             false => LISTED_MAX,
         };
         if self.items.len() < limit {

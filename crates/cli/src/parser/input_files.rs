@@ -9,6 +9,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, Command};
+use proto::ErrorReason;
 use rustix::pipe::{SpliceFlags, tee};
 use zeroize::Zeroizing;
 
@@ -33,6 +34,7 @@ use Content::{Foreign, Own, PublicKey};
 
 const PEOPLE: Content = Foreign("a table or an export to import");
 const PROGRAM: Content = Foreign("a program");
+const REVOCATION_LIST: &str = "a revocation list";
 
 /// The start of the command's name, the argument's id, and its content. The first match counts.
 const ARGUMENTS: &[(&str, &str, Content)] = &[
@@ -84,7 +86,7 @@ const ARGUMENTS: &[(&str, &str, Content)] = &[
     ("portal", "config", Own(&[PortalConfig])),
     ("portal", "follow_clock", Own(&[Profile])),
     ("portal", "init", Own(&[Profile])),
-    ("revocation set", "list", Foreign("a revocation list")),
+    ("revocation set", "list", Foreign(REVOCATION_LIST)),
     ("script approve", "set_up", Own(&[ScriptSetUp])),
     ("serve", "config", Own(&[NodeConfig])),
     ("witness init", "ca", Own(&[Certificate])),
@@ -154,10 +156,12 @@ impl InputFiles {
                 &shown
             };
             let failure = Failure::pre_check(what).next(found.advice(argument));
-            if accepted == [Profile] {
-                return Err(failure.with_reason("BAD_PROFILE"));
-            }
-            return Err(failure);
+            // Scripts know these reasons for any file that is not valid.
+            return Err(match expected {
+                _ if accepted == [Profile] => failure.with_reason("BAD_PROFILE"),
+                REVOCATION_LIST => failure.with_reason(ErrorReason::BadRevocationList.as_str()),
+                _ => failure,
+            });
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use super::access::remains;
 use crate::access::registration::CallerId;
 use crate::audit::RepeatReason;
+use crate::audit::help_desk::is_role;
 use crate::directory::account::Account;
 use crate::directory::change_request::ChangeRequests;
 use crate::drill::statement::Tally;
@@ -29,6 +30,8 @@ impl RestoreCheck {
         let with_access = |item: MustRepeat| {
             let mut access = named(&item);
             access.retain(|one| outlives_restore(&item, one) && remains(backup, &item, one));
+            // No command removes a staff role, so a restore ignores a record that claims it.
+            access.retain(|one| !matches!(one, Removal::Role(role) if is_role(backup, role)));
             (!access.is_empty()).then_some((item, access))
         };
         let (erasing, first) = (backup.erasing.iter(), AccountId::first());

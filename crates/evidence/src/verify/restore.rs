@@ -12,7 +12,7 @@ use super::{Assessment, checks};
 use crate::bundle::ClusterFacts;
 use crate::counted;
 use crate::proof::{Proof, Severity, Verdict};
-use crate::run::{RestoreRecord, RunRecord, RunStep};
+use crate::run::{RestoreRecord, RestoredPeople, RunRecord, RunStep};
 
 /// The stage that compares the backup's age with its target. The drill goes on if it fails, and the
 /// claim `rpo` has its result.
@@ -129,6 +129,10 @@ impl RestoreReport {
                     format!("{until}; a real restore may miss later removals of access"),
                 ),
             ]);
+            inputs.extend(record.people.map(|RestoredPeople { total, admitted }| {
+                let text = format!("{admitted} of {total} could log in, by the rules");
+                ("People", text)
+            }));
         }
         let untested = claims.iter().filter(|it| it.result == Verdict::NotTested);
         let untested = untested.map(|it| format!("{}: {}", it.what, it.detail));
@@ -206,7 +210,7 @@ pub fn claims(run: &RunRecord) -> Vec<Claim> {
     claims.extend(RestoreClaim::ALL.map(|claim| claim.claim(run)));
     let (rto, rpo) = objectives(run);
     claims.extend(rto.claim("rto", "The restore was within its target (RTO)"));
-    claims.extend(rpo.claim("rpo", "The newest backup was recent enough (RPO)"));
+    claims.extend(rpo.claim("rpo", "The backup was recent enough (RPO)"));
     claims.extend(run.checks.iter().map(checks::claim));
     claims
 }
@@ -232,16 +236,20 @@ pub(super) fn sentences(a: &Assessment) -> [String; 5] {
     let time = LocalTime::new(&a.facts.zone);
     let day = time.format(a.run.started, "%-d %B %Y");
     let record: Option<&RestoreRecord> = a.run.restore.as_ref();
+    let which = match record.is_some_and(|it| it.is_backup_chosen) {
+        true => "a backup that the operator chose",
+        false => "the store's newest backup",
+    };
     let event = match (
         failed_stage(&a.run),
         record.and_then(|it| it.backup.as_ref()),
     ) {
         (Some(stage), _) => one_line(&format!(
-            "The drill of {day} was to restore the newest backup, but failed at the stage \"{}\".",
+            "The drill of {day} was to restore {which}, but failed at the stage \"{}\".",
             stage.title
         )),
         (None, Some(backup)) => format!(
-            "The drill of {day} restored the backup of {} into a temporary cluster.",
+            "The drill of {day} restored {which}, of {}, into a temporary cluster.",
             time.format(backup.at, "%-d %B %Y, %H:%M")
         ),
         (None, None) => format!("The drill of {day} names no backup."),
@@ -303,6 +311,10 @@ fn actions(a: &Assessment) -> String {
         actions.push(
             "give the drill the audit records, without which a restore gives removed access back",
         );
+    }
+    let people = a.run.restore.as_ref().and_then(|it| it.people);
+    if people.is_some_and(|it| it.total > 0 && it.admitted == 0) {
+        actions.push("find out why none of the backup's people could log in");
     }
     if a.passed() && a.checks.iter().any(|it| it.result == Verdict::NotTested) {
         actions.push("make up for the institution's untested check");

@@ -110,7 +110,7 @@ async fn expired_unknown_and_missing_statuses_are_never_submitted_silently() {
             "not with a login name",
         ),
         (
-            "user_id,name,Contract status\nN1,A,Fixed\n",
+            "user_id,name,Enabled,Contract status\nN1,A,True,Fixed\n",
             "hold no known status",
         ),
     ] {

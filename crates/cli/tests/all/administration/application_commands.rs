@@ -201,10 +201,12 @@ fn other_kinds(cluster: &Cluster) {
         "--public-key",
     ];
     let batch = command("register", "batch", &flags);
+    let notes = cluster.path("notes.txt");
+    std::fs::write(&notes, "no key").unwrap();
     cluster.expect(
-        &with(&batch, &[&cluster.profile()]),
+        &with(&batch, &[notes.to_str().unwrap()]),
         PRE_CHECK,
-        &["profile.toml", "JWK"],
+        &["notes.txt", "JWK"],
     );
     cluster.expect_two_approvals(
         &with(&batch, &[certificate.to_str().unwrap()]),

@@ -103,13 +103,21 @@ fn a_file_that_cannot_work_is_refused_with_its_cause_before_anything_is_written(
             portal.replace(".com:8443", ".org"),
             "host of public_url",
         ),
-        ("--portal-config", london.clone(), "unknown field `for`"),
+        (
+            "--portal-config",
+            london.clone(),
+            "is an institution's settings",
+        ),
         (
             "--institution",
             london.replace("\"otp\"", "\"smartcard\""),
             "no smartcards",
         ),
-        ("--institution", portal.clone(), "unknown field"),
+        (
+            "--institution",
+            portal.clone(),
+            "is a portal's configuration",
+        ),
     ] {
         fs::write(&file, contents).unwrap();
         let [data_dir, file] = [&data, &file].map(|path| path.to_str().unwrap());

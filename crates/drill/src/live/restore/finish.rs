@@ -3,7 +3,7 @@
 use evidence::{Claim, Verdict, restore};
 use toolkit::exit::{Exit, Failure};
 
-use super::{RestoreRun, submit};
+use super::{RestoreRun, SEE_RUNBOOK, submit};
 use crate::live::args::Start;
 use crate::live::evidence::write_junit;
 use crate::report::{self, CLAIM_FAILED};
@@ -39,6 +39,12 @@ impl RestoreRun<'_> {
             }
             Err(failure) => Err(failure),
         };
+        if matches!(&submitted, Ok(Some(signed)) if signed.result != Verdict::Pass) {
+            self.report(&format!(
+                "report: {}",
+                evidence.join("report.html").display()
+            ));
+        }
         if submitted.is_ok() && self.outage.is_some() {
             Box::pin(self.submit_earlier()).await;
         }
@@ -68,12 +74,11 @@ impl RestoreRun<'_> {
             .iter()
             .find(|it| it.result == Verdict::Fail);
         let mut failure = self.cause.clone().unwrap_or_else(|| {
-            let next = "see docs/runbooks/restore-drill.md#what-can-go-wrong";
             let what = match stage {
                 Some(it) => format!("the stage \"{}\" failed: {}", it.title, it.detail),
                 None => format!("the claim {} does not hold: {}", worst.id, worst.detail),
             };
-            let failure = Failure::internal(what).next(next);
+            let failure = Failure::internal(what).next(SEE_RUNBOOK);
             failure.with_detail("stage", stage.map(|it| it.title.as_str()).into())
         });
         // A scheduler must not try a rejected PIN again.

@@ -19,7 +19,7 @@ use domain::UnixMs;
 use domain::drill::DrillKind;
 use domain::topology::backup::Backup;
 use evidence::restore::{AGE_STAGE, CHECK_STAGE, RestoreClaim};
-use evidence::run::{RestoreRecord, RestoredBackup, RunRecord, RunStep, Targets};
+use evidence::run::{RestoreRecord, RestoredBackup, RestoredPeople, RunRecord, RunStep, Targets};
 use evidence::{Verdict, duration};
 use toolkit::args::Connection;
 use toolkit::exit::{Exit, Failure, file_failure};
@@ -44,6 +44,13 @@ const COPY: &str = "tidemark-copy";
 const DEFAULT_RTO: Duration = Duration::from_secs(2 * 3_600);
 /// A daily backup passes, even if it comes an hour late.
 const DEFAULT_RPO: Duration = Duration::from_secs(25 * 3_600);
+const SEE_RUNBOOK: &str = "look this stage up in docs/runbooks/restore-drill.md#what-can-go-wrong";
+const REAL_RESTORE_STAGES: [&str; 4] = [
+    "Decrypt and verify the backup",
+    "Read the audit records",
+    "Restore the backup",
+    "Start the copy",
+];
 const LEFT_OUT: [&str; 5] = [
     "New machines, certificates for real callers, DNS and balancers",
     "The operators' part: their keys, their approvals and their answers to held items",
@@ -91,6 +98,11 @@ impl<'a> RestoreRun<'a> {
         profile.actor(flags.connection.operator.as_deref())?;
         let cluster = profile.cluster().to_string();
         let production = submit::connect(&flags.connection).await;
+        if production.is_err() {
+            // The cluster's zone is unknown until the backup is open.
+            local_time::use_utc();
+        }
+        let is_backup_chosen = store.is_one_file();
         let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let now = (production.as_ref()).map_or(UnixMs(millis(since_1970)), |node| node.now());
         let mut run = Self {
@@ -111,7 +123,9 @@ impl<'a> RestoreRun<'a> {
             },
             facts: RestoreRecord {
                 cluster,
+                is_backup_chosen,
                 backup: None,
+                people: None,
                 login_after_ms: None,
                 signed_until: None,
                 left_out: LEFT_OUT.map(str::to_owned).into(),
@@ -227,6 +241,10 @@ impl<'a> RestoreRun<'a> {
             .get_or_insert(("Finish the drill", Instant::now()));
         self.end(Verdict::Fail, &failure.what);
         failure.what = format!("the stage \"{title}\" failed: {}", failure.what);
+        // The advice of the restore's own code is meant for a real restore.
+        if failure.next.is_none() || REAL_RESTORE_STAGES.contains(&title) {
+            failure = failure.next(SEE_RUNBOOK);
+        }
         self.cause
             .get_or_insert(failure.with_detail("stage", title.into()));
     }
@@ -234,7 +252,7 @@ impl<'a> RestoreRun<'a> {
     /// Sets the reserved canary up in production, unless that still has the saved credentials.
     ///
     /// # Errors
-    /// If there are no credentials, and `--require-canary` was given.
+    /// With `--require-canary`, if there are no credentials, or production refuses canaries.
     pub async fn prepare_canary(&mut self) -> Result<(), Failure> {
         self.begin("Prepare the canary").await;
         let canary = Canary::open(&self.flags.connection, self.home.path())?;
@@ -243,6 +261,8 @@ impl<'a> RestoreRun<'a> {
             Some(outage) => Err(outage),
             None => Box::pin(self.renew_canary(&canary, saved.as_ref())).await,
         };
+        // Saved credentials carry a drill through production's outage, but not through its refusal.
+        let is_refused = |it: &Failure| self.outage.is_none() && it.exit == Exit::PreCheck;
         let (result, detail) = match &renewed {
             Ok(Some(_)) if saved.is_some() => (
                 Verdict::Pass,
@@ -253,7 +273,9 @@ impl<'a> RestoreRun<'a> {
                 Verdict::Pass,
                 "production still has its credentials".to_owned(),
             ),
-            Err(failure) if saved.is_none() && self.flags.require_canary => {
+            Err(failure)
+                if self.flags.require_canary && (saved.is_none() || is_refused(failure)) =>
+            {
                 return Err(failure.clone());
             }
             Err(failure) => (Verdict::NotTested, failure.what.clone()),
@@ -282,7 +304,11 @@ impl<'a> RestoreRun<'a> {
     /// # Errors
     /// If the store has none, or cannot be read.
     pub async fn fetch(&mut self) -> Result<PathBuf, Failure> {
-        self.begin("Fetch the newest backup").await;
+        let title = match self.facts.is_backup_chosen {
+            true => "Fetch the chosen backup",
+            false => "Fetch the newest backup",
+        };
+        self.begin(title).await;
         self.fetch_began = Instant::now();
         let folder = self.copy_folder().join("store");
         let created = DirBuilder::new()
@@ -341,6 +367,13 @@ impl<'a> RestoreRun<'a> {
     pub fn set_signed_until(&mut self, until: UnixMs) {
         let backup = self.facts.backup.as_ref();
         self.facts.signed_until = backup.is_some_and(|it| it.at < until).then_some(until);
+    }
+
+    /// Ends the stage that counted the copy's people.
+    pub fn set_people(&mut self, people: RestoredPeople) {
+        self.facts.people = Some(people);
+        let detail = format!("{} of {} could log in", people.admitted, people.total);
+        self.end(Verdict::Pass, &detail);
     }
 
     /// Leaves the login untested, for this reason.

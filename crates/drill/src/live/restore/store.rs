@@ -27,6 +27,10 @@ pub(super) struct BackupStore {
 }
 
 impl BackupStore {
+    pub(super) fn is_one_file(&self) -> bool {
+        self.place.is_file()
+    }
+
     /// Copies the newest backup into `folder`, under its own name, and returns that file.
     pub(super) async fn fetch_newest(
         &self,
@@ -43,10 +47,7 @@ impl BackupStore {
     }
 
     async fn fetch(&self, cluster: &str, folder: &Path) -> Result<PathBuf, Failure> {
-        let is_file = tokio::fs::metadata(&self.place)
-            .await
-            .is_ok_and(|it| it.is_file());
-        if let Some(name) = self.place.file_name().filter(|_| is_file) {
+        if let Some(name) = self.place.file_name().filter(|_| self.is_one_file()) {
             let to = folder.join(name);
             let copied = tokio::fs::copy(&self.place, &to).await;
             copied.map_err(|error| file_failure("fetch", &self.place, &error))?;

@@ -140,3 +140,24 @@ fn disabled_canaries_compressed_feeds_and_empty_settings_do_not_fail_a_good_rest
         "NOT_TESTED"
     );
 }
+
+#[test]
+fn report_names_a_chosen_backup_and_one_whose_people_are_all_shut_out() {
+    let cluster = production();
+    let chosen = format!("--store {}", back_up(&cluster).display());
+    let wanted = ["a backup that the operator chose", "/report.html"];
+    let output = expect_drill(&cluster, &chosen, DONE, &wanted);
+    assert!(!output.contains("newest"), "{output}");
+    assert!(!output.contains("none of the backup's people"), "{output}");
+
+    change(&cluster, "participant suspend C00001");
+    change(&cluster, "participant suspend C00002");
+    change(&cluster, "participant suspend C00003");
+    back_up(&cluster);
+    let wanted = ["): 0 of ", "none of the backup's people could log in"];
+    expect_drill(&cluster, "", DONE, &wanted);
+
+    change(&cluster, "canary disable");
+    let cause = "canary accounts are disabled";
+    expect_failure(&cluster, "", INCOMPLETE, "Prepare the canary", cause);
+}

@@ -25,6 +25,18 @@ fn second_restore_of_a_backup_finds_the_removals_in_the_first_restores_trail() {
 }
 
 #[test]
+fn forged_removal_of_a_staff_role_does_not_fail_a_restore_drill() {
+    played(&[
+        Do(Change::MakeStaff),
+        Step::Mark,
+        Restore(2, Trail::Later),
+        Do(Change::ForgeStaffRemoval),
+        Step::Mark,
+        Restore(2, Trail::AtOnce),
+    ]);
+}
+
+#[test]
 fn reset_holds_the_recovery_codes_that_a_routine_reset_had_hidden() {
     played(&[
         Branch,

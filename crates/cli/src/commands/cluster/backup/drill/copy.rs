@@ -305,7 +305,7 @@ impl CopyNodes {
         Vec::from_iter(self.running.iter().map(|node| node.lines().main().state()))
     }
 
-    fn state(&self) -> Result<Arc<State>, Failure> {
+    pub(super) fn state(&self) -> Result<Arc<State>, Failure> {
         let first = self.states().into_iter().next();
         first.ok_or_else(|| Failure::internal("the copy has no node"))
     }

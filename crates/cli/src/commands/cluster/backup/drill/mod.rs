@@ -4,12 +4,16 @@ mod copy;
 
 use std::path::Path;
 
-use domain::ParticipantId;
+use domain::access::canary;
+use domain::auth::login::barrier::{self, Barrier};
+use domain::directory::account::{Account, Class};
 use domain::drill::restore::RestoreCheck;
 use domain::removal::{AccessTarget, hold};
+use domain::{ParticipantId, State};
 use drill::live::Start;
 use drill::live::restore::{RestoreRun, write_junit_without_run};
 use evidence::restore::RestoreClaim;
+use evidence::run::RestoredPeople;
 use evidence::{Verdict, counted};
 
 use self::copy::{CopyNodes, DrillCopy};
@@ -85,6 +89,8 @@ async fn stages(
     );
     let served = async {
         compare(run, nodes, &restored.check, &restored.account_digest, flags).await;
+        run.begin("Count the people").await;
+        run.set_people(count_people(&*nodes.state()?));
         let canaries = AccessTarget::Participant(ParticipantId::canary());
         if nodes
             .states()
@@ -94,6 +100,9 @@ async fn stages(
             run.without_canary("canaries were disabled after the backup, so they are on hold");
         }
         run.begin("Admit the runner").await;
+        if !canary::is_enabled(&*nodes.state()?) {
+            run.note("canaries were disabled in the backup, so they were enabled on the copy");
+        }
         let script = Box::pin(copy.admit_script(nodes, flags.settle)).await?;
         run.end(Verdict::Pass, "throwaway operators granted it the canary");
         Box::pin(run.log_in(&script)).await?;
@@ -182,6 +191,18 @@ async fn restore(flags: &Start, run: &mut RestoreRun<'_>) -> Result<RestoredCopy
     })
 }
 
+/// Predicts each person's login. The rules exempt canaries from the switches that shut people out.
+fn count_people(state: &State) -> RestoredPeople {
+    let (mut people, canaries) = (RestoredPeople::default(), ParticipantId::canary());
+    let is_person = |it: &&Account| it.class != Class::Machine && it.participant != canaries;
+    for account in state.accounts().filter(is_person) {
+        let barrier = barrier::for_person(state, account);
+        people.total += u64::from(barrier != Some(Barrier::Deleted));
+        people.admitted += u64::from(barrier.is_none());
+    }
+    people
+}
+
 /// Checks each node's state, before anything has been changed in the copy.
 async fn compare(
     run: &mut RestoreRun<'_>,
@@ -212,7 +233,7 @@ async fn compare(
         }
         (0, _) => (
             Verdict::NotTested,
-            "no access was removed that the backup would bring back".to_owned(),
+            "the audit records remove no access that the backup would bring back".to_owned(),
         ),
         (checked, 0) => (Verdict::Pass, format!("removals checked: {checked}")),
         (checked, failed) => {
