@@ -73,7 +73,7 @@ fn missing_stale_or_altered_inputs_and_wrong_keys_fail_at_their_stage() {
     );
     let other = Cluster::initialise();
     let flags = format!("--keys {}", other.path("nodes/1/keys.toml").display());
-    expect_failure(&cluster, &flags, MISMATCH, VERIFY, "another cluster's");
+    expect_failure(&cluster, &flags, MISMATCH, VERIFY, "the key is wrong");
 
     expect_failure(&cluster, "--audit absent", INCOMPLETE, AUDIT, "absent");
     expect_failure(
