@@ -7,6 +7,7 @@ mod archived;
 mod backup_job;
 mod branches;
 mod by_effect;
+mod exported;
 pub(crate) mod harness;
 mod help_desk;
 mod node_changes;
