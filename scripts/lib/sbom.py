@@ -146,6 +146,11 @@ def licence_texts(crate: Json, crates: dict[str, Json]) -> dict[str, Path]:
         if crate["repository"] and all(other[field] == crate[field] for field in ("repository", "license")):
             if texts := shipped_texts(other):
                 return {f"no licence file; {name} of {key}, from the same repository": texts[name] for name in texts}
+    if expression(crate) == "MIT" and crate["authors"]:
+        # Some crates ship the standard text without a copyright line.
+        for path in (path for other in crates.values() for path in shipped_texts(other).values()):
+            if path.name == "LICENSE-MIT" and path.read_text("utf-8", errors="replace").startswith("Permission is"):
+                return {"no licence file; copyright of its authors, under MIT, whose standard text is": path}
     sys.exit(f"sbom: {crate['name']} has no licence file; give it a text in licence_texts of {__file__}")
 
 
