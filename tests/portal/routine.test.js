@@ -135,7 +135,7 @@ suite("routine work", MONDAY, ({ deployment, visit }) => {
     await checker.logInWithCard();
     await approve();
     const { stdout } = await deployment.tidemark(["account", "show", "N1"]);
-    assert.match(stdout, /roles: ccms\/dealer\nleaving date: 2023-07-01/);
+    assert.match(stdout, /roles: ccms\/dealer\nsub: \S+\nleaving date: 2023-07-01/);
 
     await maker.openAction({ id: "N1" }, "leaving-date");
     await tab.submit({ leaving_date: "", reason: "stays" });

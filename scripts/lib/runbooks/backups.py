@@ -81,7 +81,8 @@ def backup_is_rehearsed(site: Site, follow: Follow) -> None:
     create_cluster(site, nodes=1)
     site.approve("canary enable --reason drills")
     register_script(site, "restore")
-    site.write("people.csv", f'participant,id,class,name,password_hash,totp_secret\nC00001,ANN,user,Ann,"{HASH}",{APP}\n')
+    header = "participant,id,class,name,password_hash,totp_secret"
+    site.write("people.csv", f'{header}\nC00001,ANN,user,Ann,"{HASH}",{APP}\n')
     site.approve("account import people.csv")
     site.shell("mkdir backups && cp cluster/nodes/1/keys.toml .")
     follow("Grant it, once a year")
