@@ -76,6 +76,16 @@ pub enum Error {
     File(#[from] io::Error),
 }
 
+const TRUNCATED: &str = "the file is truncated";
+
+impl Error {
+    /// Whether the file ends too early, as one does that is still being written.
+    #[must_use]
+    pub fn is_truncated(&self) -> bool {
+        matches!(self, Self::Damaged { why: TRUNCATED, .. })
+    }
+}
+
 impl From<Error> for io::Error {
     fn from(error: Error) -> Self {
         match error {
@@ -242,7 +252,7 @@ impl<R: Read> RecordReader<R> {
         let damaged = |why| Error::Damaged { piece: 0, why };
         let mut length_bytes = [0; 4];
         if !fill(&mut from, &mut length_bytes)? {
-            return Err(damaged("the file is truncated"));
+            return Err(damaged(TRUNCATED));
         }
         let bytes = usize::try_from(u32::from_be_bytes(length_bytes)).unwrap_or(usize::MAX);
         if bytes > HEADER_BYTES_MAX {
@@ -250,7 +260,7 @@ impl<R: Read> RecordReader<R> {
         }
         let mut content = vec![0; bytes];
         if !fill(&mut from, &mut content)? {
-            return Err(damaged("the file is truncated"));
+            return Err(damaged(TRUNCATED));
         }
         let header = encoding::decode(&content).map_err(|_| damaged("its header is invalid"))?;
         let header_bytes = [&beginning, length_bytes.as_slice(), &content].concat();
@@ -276,7 +286,7 @@ impl<R: Read> RecordReader<R> {
         if fill(&mut self.from, buffer)? {
             Ok(())
         } else {
-            Err(self.damaged("the file is truncated"))
+            Err(self.damaged(TRUNCATED))
         }
     }
 

@@ -45,12 +45,16 @@ const DEFAULT_RTO: Duration = Duration::from_secs(2 * 3_600);
 /// A daily backup passes, even if it comes an hour late.
 const DEFAULT_RPO: Duration = Duration::from_secs(25 * 3_600);
 const SEE_RUNBOOK: &str = "look this stage up in docs/runbooks/restore-drill.md#what-can-go-wrong";
-const REAL_RESTORE_STAGES: [&str; 4] = [
-    "Decrypt and verify the backup",
-    "Read the audit records",
-    "Restore the backup",
-    "Start the copy",
-];
+/// The stage that opens the backup.
+pub const VERIFY_STAGE: &str = "Decrypt and verify the backup";
+/// The stage that reads the removals after the backup.
+pub const AUDIT_STAGE: &str = "Read the audit records";
+/// The stage that writes the copy.
+pub const WRITE_STAGE: &str = "Restore the backup";
+/// The stage that starts the copy's nodes.
+pub const START_STAGE: &str = "Start the copy";
+/// The stages that run a real restore's code.
+const REAL_RESTORE_STAGES: [&str; 4] = [VERIFY_STAGE, AUDIT_STAGE, WRITE_STAGE, START_STAGE];
 const LEFT_OUT: [&str; 5] = [
     "New machines, certificates for real callers, DNS and balancers",
     "The operators' part: their keys, their approvals and their answers to held items",

@@ -16,8 +16,8 @@ use toolkit::exit::{Failure, file_failure};
 const FETCH_LIMIT: Duration = Duration::from_secs(20 * 60);
 const LIST_BYTES_MAX: u64 = 64 << 20;
 const BACKUP_BYTES_MAX: u64 = 256 << 30;
-/// A copy that is incomplete, and has not grown after this time, is damaged.
-const GROWTH_WAIT: Duration = Duration::from_secs(3);
+/// The waits for a truncated copy to grow. After the last one, it counts as damaged.
+const GROWTH_WAITS_S: [u64; 5] = [2, 4, 8, 16, 30];
 
 /// A folder, one file, or a place that the job's store program reads.
 #[derive(Debug)]
@@ -62,16 +62,18 @@ impl BackupStore {
                 "check the backup job and --store; for a backup of another name, give its path",
             )
         })?;
-        let (to, mut previous) = (folder.join(name), None);
+        let (to, mut previous, mut waits) = (folder.join(name), None, GROWTH_WAITS_S.iter());
         loop {
             let bytes = self.get(name, &to).await;
             let bytes = bytes.map_err(|error| self.failure("fetch", name, &error))?;
             // The job may be storing this copy now. The next stage names any lasting damage.
-            if previous == Some(bytes) || is_whole(&to) {
-                return Ok(to);
+            if previous.replace(bytes) != Some(bytes) {
+                waits = GROWTH_WAITS_S.iter();
             }
-            previous = Some(bytes);
-            tokio::time::sleep(GROWTH_WAIT).await;
+            let Some(seconds) = waits.next().filter(|_| bytes == 0 || is_truncated(&to)) else {
+                return Ok(to);
+            };
+            tokio::time::sleep(Duration::from_secs(*seconds)).await;
         }
     }
 
@@ -157,9 +159,9 @@ async fn copy(
     Ok(bytes)
 }
 
-fn is_whole(file: &Path) -> bool {
-    std::fs::File::open(file)
-        .is_ok_and(|file| credential::backup::check(BufReader::new(file)).is_ok())
+fn is_truncated(file: &Path) -> bool {
+    let checked = std::fs::File::open(file).map(|it| credential::backup::check(BufReader::new(it)));
+    matches!(checked, Ok(Err(error)) if error.is_truncated())
 }
 
 fn name_start(cluster: &str) -> String {

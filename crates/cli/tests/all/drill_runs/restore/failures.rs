@@ -1,11 +1,14 @@
 //! Each fault of the inputs fails a restore drill at a stage that the report names.
 
 use std::fs;
+use std::io::Write as _;
+use std::time::Duration;
 
 use super::{
-    INCOMPLETE, back_up, expect_drill, export_trail, latest_report, production, result_of, verdicts,
+    INCOMPLETE, back_up, drill, expect_drill, export_trail, latest_report, production, result_of,
+    verdicts,
 };
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, RunningCommand};
 use crate::exit::{DONE, LOSS, MISMATCH, USAGE};
 use crate::failover::loss::harness::{approve_twice, change};
 
@@ -160,4 +163,24 @@ fn report_names_a_chosen_backup_and_one_whose_people_are_all_shut_out() {
     change(&cluster, "canary disable");
     let cause = "canary accounts are disabled";
     expect_failure(&cluster, "", INCOMPLETE, "Prepare the canary", cause);
+}
+
+#[test]
+fn backup_whose_upload_pauses_is_awaited() {
+    let cluster = production();
+    let stored = back_up(&cluster);
+    let whole = fs::read(&stored).unwrap();
+    let (first, rest) = whole.split_at(whole.len() / 2);
+    let mut upload = fs::File::create(&stored).unwrap();
+    upload.write_all(first).unwrap();
+    let mut running = RunningCommand::start(drill(&cluster, ""));
+    running.until("Prepare the canary");
+    std::thread::sleep(Duration::from_secs(10));
+    upload.write_all(rest).unwrap();
+    let (code, output) = running.end();
+    assert_eq!(code, DONE, "{output}");
+    assert_eq!(
+        result_of(&latest_report(&cluster), "restore-digest"),
+        "PASS"
+    );
 }

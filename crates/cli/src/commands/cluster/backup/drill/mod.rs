@@ -11,7 +11,9 @@ use domain::drill::restore::RestoreCheck;
 use domain::removal::{AccessTarget, hold};
 use domain::{ParticipantId, State};
 use drill::live::Start;
-use drill::live::restore::{RestoreRun, write_junit_without_run};
+use drill::live::restore::{
+    AUDIT_STAGE, RestoreRun, START_STAGE, VERIFY_STAGE, WRITE_STAGE, write_junit_without_run,
+};
 use evidence::restore::RestoreClaim;
 use evidence::run::RestoredPeople;
 use evidence::{Verdict, counted};
@@ -81,7 +83,7 @@ async fn stages(
     Box::pin(run.prepare_canary()).await?;
     let restored = Box::pin(restore(flags, run)).await?;
     let copy = restored.copy.release_ports();
-    run.begin("Start the copy").await;
+    run.begin(START_STAGE).await;
     Box::pin(nodes.start(&copy, flags.settle)).await?;
     run.end(
         Verdict::Pass,
@@ -135,7 +137,7 @@ async fn restore(flags: &Start, run: &mut RestoreRun<'_>) -> Result<RestoredCopy
         &counted(keys.opened.keyring.keys().count(), "key"),
     );
 
-    run.begin("Decrypt and verify the backup").await;
+    run.begin(VERIFY_STAGE).await;
     let opened = file::open(&file, &keys)?;
     run.accept_backup(&file, &opened.backup).await?;
 
@@ -149,7 +151,7 @@ async fn restore(flags: &Start, run: &mut RestoreRun<'_>) -> Result<RestoredCopy
         &format!("a node for each centre, {}", restore.plan.centres()),
     );
 
-    run.begin("Read the audit records").await;
+    run.begin(AUDIT_STAGE).await;
     let mut later = restore.read_trails()?;
     let check = RestoreCheck::new(&opened.state, std::mem::take(&mut later.from_trails));
     // Every restore lacks the time after the last signed record, so that is only reported.
@@ -180,7 +182,7 @@ async fn restore(flags: &Start, run: &mut RestoreRun<'_>) -> Result<RestoredCopy
         );
     }
 
-    run.begin("Restore the backup").await;
+    run.begin(WRITE_STAGE).await;
     restore.write(later, |_| ())?;
     let accounts = usize::try_from(opened.backup.accounts).unwrap_or(usize::MAX);
     run.end(Verdict::Pass, &counted(accounts, "account"));
