@@ -64,10 +64,14 @@ impl FenceTarget {
         new: &FreezeReport,
     ) -> Option<FencedPrimaryReport> {
         let best = reports.best().ok()?;
+        // Every committed entry is on a quorum of the voters. The best log bounds the loss only if
+        // the frozen nodes overlap every such quorum, under the membership that this log ends with.
         let is_unread = reports.other_members().is_some() || reports.leaves_voting_quorum();
         if !reports.has_majority() || is_unread {
             return None;
         }
+        // Fence the members that the old primary really has: the promoted centre may have missed a
+        // change.
         (self.members, self.voters) = (best.nodes.clone(), best.voters.clone());
         Some(report::stopped(&reports.frozen(), best, new))
     }
@@ -121,6 +125,8 @@ pub fn may_have_quorum(known: &BTreeSet<NodeId>, logs: &[LastMembers]) -> bool {
     let best = logs
         .iter()
         .max_by_key(|one| (one.end, one.members.len(), one.voters.0.len()));
+    // Either membership may be the one in force, so neither may have a quorum left. If no log
+    // states its members, assume the worst.
     has_quorum(known)
         || best.is_none_or(|one| {
             one.members.is_empty()

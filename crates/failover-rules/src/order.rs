@@ -132,6 +132,8 @@ pub fn validate(
 ) -> Result<(), PromiseError> {
     let terms = &order.terms;
     let named = terms.voters.get(&node.id);
+    // Record the divergence before the terms are validated, because it makes the order fence this
+    // node even in the promoted centre.
     if named.is_none() && has_another_line(node, standing, terms) {
         standing.diverged_epoch = terms.epoch;
     }
@@ -141,10 +143,14 @@ pub fn validate(
     let Some(named) = named.filter(|_| !has_begun) else {
         return Ok(());
     };
+    // The same id proves that the node has not run since its log was read. After a release, it may
+    // have acknowledged entries beyond the signed boundary (I11).
     if standing.freeze.map(|freeze| freeze.id) != Some(*named) {
         return Err(PromiseError::NotFrozen(node.id));
     }
     if let Some(claim) = &order.claim {
+        // Accepting and spending a claim exclude each other at each node, so a claim that has been
+        // given back can start no line (I12).
         let accepted = standing.use_record(&claim.grant, Voter::accept);
         accepted.map_err(|error| PromiseError::Claim(node.id, error))?;
     }
@@ -174,6 +180,8 @@ pub fn compare(
     terms: &Terms,
 ) -> Result<OrderStep, PromiseError> {
     let (epoch, known) = (terms.epoch, standing.accepted.as_ref());
+    // Only a fenced node may exchange its order: it stays stopped under both, so it cannot help to
+    // start two lines.
     let stays_fenced =
         node.is_fenced_for_epoch(epoch, standing) && node.is_fenced_by(terms, standing);
     let step = match known.filter(|known| known.terms.epoch == epoch) {
@@ -213,6 +221,7 @@ pub fn accept(
         return Err(PromiseError::Resumed(node.id));
     }
     standing.accepted = Some(order.clone());
+    // `compare` allows only a later epoch, or a replacement. Either settles an earlier conflict.
     standing.conflicting = None;
     Ok(())
 }
@@ -227,6 +236,8 @@ pub fn stops_for_rival(
     rival_has_begun: bool,
 ) -> bool {
     if own_has_begun {
+        // This line may have acknowledged writes. It goes on only if its voters leave the rival no
+        // majority (I12).
         !own.excludes(rival)
     } else {
         // This node's new line has acknowledged nothing yet, so stop only if the rival line has

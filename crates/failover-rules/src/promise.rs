@@ -120,6 +120,7 @@ pub fn freeze(
     request: &FreezeRequest,
 ) -> Result<(Freeze, FreezeStep), PromiseError> {
     let (epoch, id) = (request.epoch, request.id);
+    // Log ids are comparable only within one line, and rival promotions can share an epoch.
     if request.line.is_some() && node.line != request.line {
         return Err(PromiseError::OtherLine(node.id, node.epoch));
     }
@@ -142,9 +143,11 @@ pub fn freeze(
         // fenced this node, was called off at the other centre, and is now being tried again.
         return Ok((new, FreezeStep::Report));
     }
+    // An accepted order is final. A report now could get this node named in a second order.
     if standing.accepted_epoch() >= epoch {
         return Err(PromiseError::AlreadyAccepted(node.id, epoch));
     }
+    // An existing freeze keeps its id, so that a repeated assessment does not void signed terms.
     match standing.freeze.filter(|freeze| freeze.epoch == epoch) {
         Some(freeze) if request.claim.is_some() => Ok((freeze, FreezeStep::StoreClaim)),
         Some(freeze) => Ok((freeze, FreezeStep::Report)),
@@ -182,6 +185,8 @@ pub fn spend(
 ) -> Result<bool, PromiseError> {
     let was_frozen = standing.is_frozen_under_claim();
     let epoch = claim.record.tenure.as_ref().map(|tenure| tenure.epoch);
+    // A node that has accepted an order for a later epoch cannot follow the old primary again, so
+    // it must not count towards giving the claim back.
     let spent = if Some(standing.accepted_epoch()) > epoch {
         Err(RecordError::InUse)
     } else {

@@ -74,6 +74,8 @@ impl FormerCentre {
         let is_behind = |id: &NodeId| !members.contains(id) || is_behind(*id);
         let behind: Vec<NodeId> = read.iter().copied().filter(is_behind).collect();
         let (whole, missing) = (read.len() - behind.len(), lost.len() + behind.len());
+        // Three memberships must each be covered: the one at the boundary, the last one if it
+        // differs, and the last voters. The first that falls short is reported.
         let (counted, all) = if whole <= members.len() / 2 {
             (whole, members.len())
         } else if (!lost.is_empty() || !read.is_subset(members)) && missing > last.len() / 2 {
@@ -141,6 +143,7 @@ pub fn believed_logs<'a>(
         let mut sets = log.voters.0.iter().chain([&log.members]);
         sets.any(|set| in_slot(set, node).is_some())
     };
+    // Repeat until nothing is added: an added node's log may be the only one that names the next.
     while let Some(next) = others
         .iter()
         .position(|other| believed.iter().any(|log| names(log, other.node)))

@@ -70,6 +70,7 @@ impl EpochStanding {
         };
         let tenure = tenure.ok_or(RecordError::NotGranted)?;
         step(&mut voter, tenure, &signed.record)?;
+        // The step ran on a copy of the voter, which replaces the stored one only after a success.
         let last = signed.clone();
         self.witness = Some(Arc::new(WitnessMemory { voter, last }));
         Ok(())

@@ -21,6 +21,7 @@ pub fn choose<V: Value>(
     let mut primary_reachable = None;
     for (node, promise) in promises {
         let (position, value) = match promise {
+            // A chosen value is final, however far the logs have advanced since.
             Promise::Decided(value) => return Ok((node, *value)),
             Promise::Accepted(ballot, value) => {
                 without_value -= 1;
@@ -56,15 +57,20 @@ pub fn choose<V: Value>(
             || best
                 .as_ref()
                 .is_some_and(|best| value.boundary() < best.position);
+        // Any two majorities overlap. So unless a majority reports no value, this one may have been
+        // chosen, and proposing another could start two branches.
         if !(is_outdated && is_majority(without_value, nodes)) {
             return Ok((node, value));
         }
     }
+    // Nothing can have been chosen, so it is still safe to give way to a running primary.
     if let Some(reason) = primary_reachable {
         return Err(reason);
     }
     let best = best.ok_or("no node could be asked")?;
+    // Do not fall back to a shorter log: it may lack acknowledged set-ups.
     let mut value = best.value?;
+    // Another node may know of a later commit than the one with the best log does.
     value.set_committed(committed);
     Ok((best.node, value))
 }

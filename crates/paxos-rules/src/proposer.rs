@@ -123,6 +123,7 @@ impl<V: Value> Proposer<V> {
                 return Step::Send(others.collect(), Request::Accept { value, source });
             }
             Phase::AcceptAtSource { .. } => Failure::SourceFailed(errors),
+            // The source accepted in the previous phase. With a majority, the value is chosen.
             Phase::AcceptAtOthers { value } if is_majority(done + 1, self.nodes.len()) => {
                 return self.decide(value, false);
             }
@@ -144,11 +145,13 @@ impl<V: Value> Proposer<V> {
         promises: Vec<(NodeId, Promise<V, V::Position>)>,
         errors: Vec<E>,
     ) -> Step<V, E> {
+        // One node that has learnt the value is proof enough, so this needs no majority.
         for (_, promise) in &promises {
             if let Promise::Decided(value) = promise {
                 return self.decide(V::clone(value), true);
             }
         }
+        // A majority includes an acceptor of any value that was chosen earlier.
         let count = promises.len();
         if !is_majority(count, self.nodes.len()) {
             return Step::Finish(Err(Failure::TooFewPromises { count, errors }));

@@ -126,11 +126,14 @@ impl<C: Clone + Eq> Witness<C> {
         request: &Request<C>,
         uptime_ms: u64,
     ) -> Result<(), Refusal> {
+        // A node can know a higher number only if this witness has lost a record, and perhaps a
+        // grant with it. From then on `record` fails, and with it every request.
         self.went_back |= request.seen > self.record.sequence;
         let known = self.record()?.tenure.as_ref();
         let is_current = known == Some(&request.tenure);
         let is_later = known.is_none_or(|known| known.is_before(&request.tenure));
         let is_primary = *centre == request.tenure.primary;
+        // Reads, reservations and leases leave the record alone, so they need no compare-and-set.
         let (is_for_primary, next) = match request.operation {
             Operation::Read => return Ok(()),
             Operation::Reserve(session) => return self.reserve(session, centre),
@@ -157,9 +160,13 @@ impl<C: Clone + Eq> Witness<C> {
         if is_for_primary != is_primary {
             return Err(Refusal::WrongCentre);
         }
+        // Even a request that is refused below shows a live leader, and so defers automatic claims.
+        // The leader of an earlier tenure must not defer them.
         if is_for_primary && (is_current || is_later) {
             self.leader_heard_ms = uptime_ms;
         }
+        // A switchover with no grant in force leaves every acknowledged write at both centres. So
+        // its tenure may begin in sync, or be claimed before its primary has called.
         let switches = !is_current && self.record.is_in_sync(&request.tenure);
         let claims_early = switches && next == Some(Grant::Promote);
         // Any other tenure begins degraded: after a promotion, the new secondary has nothing.
@@ -171,9 +178,12 @@ impl<C: Clone + Eq> Witness<C> {
         if request.operation == Operation::Heartbeat {
             return Ok(());
         }
+        // Compare-and-set: a delayed or repeated request names an older number, and changes
+        // nothing.
         if request.seen != self.record.sequence {
             return Err(Refusal::Changed);
         }
+        // Within a tenure, each grant excludes the other (I12). A new tenure ends the old grant.
         if !begins {
             self.check_change(request.operation, uptime_ms)?;
         }
@@ -182,6 +192,7 @@ impl<C: Clone + Eq> Witness<C> {
             .take()
             .filter(|_| request.operation == Operation::Release);
         self.before_claim = self.record.tenure.clone().filter(|_| claims_early);
+        // Every change gets a new number, so that nodes can tell one grant from the next.
         self.record = Record {
             sequence: self.record.sequence.saturating_add(1),
             tenure: restored.or_else(|| Some(request.tenure.clone())),
@@ -203,21 +214,27 @@ impl<C: Clone + Eq> Witness<C> {
         uptime_ms: u64,
     ) -> Result<(), Refusal> {
         let is_heartbeat = request.operation == Operation::Heartbeat;
+        // A secondary whose log ends before a protected entry has lost acknowledged writes, so the
+        // absence of a grant proves nothing for it. Only logs of one epoch can be compared.
         let is_behind = position
             .zip(self.protected)
             .is_some_and(|(own, protected)| own.epoch == protected.epoch && own < protected);
         if is_behind && !is_heartbeat {
+            // `WentBack` has priority: such a witness cannot vouch for `protected` either.
             self.record()?;
             return Err(Refusal::Behind);
         }
         self.handle(centre, request, uptime_ms)?;
         if is_heartbeat {
+            // Only an accepted heartbeat moves the position, and a delayed one cannot lower it.
             self.protected = self.protected.max(position);
         }
         Ok(())
     }
 
     fn reserve(&mut self, session: u64, centre: &C) -> Result<(), Refusal> {
+        // The first centre keeps the session, so that a skip and an unplanned opening exclude each
+        // other. That centre may repeat its request after a lost response.
         if let Some((_, holder)) = self.sessions.iter().find(|(known, _)| *known == session) {
             return (holder == centre).then_some(()).ok_or(Refusal::Reserved);
         }
@@ -236,6 +253,8 @@ impl<C: Clone + Eq> Witness<C> {
             (Operation::Degrade | Operation::Clear, Some(Grant::Degrade))
             | (Operation::Degrade | Operation::Claim { .. }, None)
             | (Operation::Release, Some(Grant::Promote)) => Ok(()),
+            // Both grants at once would allow two primaries, or a promotion that loses writes
+            // (I12).
             (Operation::Degrade | Operation::Claim { .. }, Some(grant)) => {
                 Err(Refusal::Granted(grant))
             }

@@ -41,6 +41,7 @@ impl Leases {
     /// Returns false if the branch's lease has ended.
     pub(crate) fn renew(&mut self, branch: Opening, uptime_ms: u64) -> bool {
         let is_renewable = Some(branch) > self.ended;
+        // A refused renewal is no sign of life: an ended branch must not keep a later one leased.
         if is_renewable {
             self.renewed_ms = uptime_ms;
         }
@@ -53,6 +54,7 @@ impl Leases {
         if is_silent {
             self.ended = self.ended.max(Some(branch));
         }
+        // A repeated request succeeds, even if a later branch is renewing by now.
         Some(branch) <= self.ended
     }
 }

@@ -67,6 +67,9 @@ impl<C: Clone + Eq> Ledger<C> {
     pub fn apply(&mut self, tenure: &Tenure<C>, entry: &Entry<C>) -> Result<(), Error> {
         let (Entry::Note(record) | Entry::Degrade(record) | Entry::Settle(record)) = entry;
         record.check_follows(self.record.as_ref())?;
+        // A spent grant stays spent until the witness issues another record. Its `Clear` may be on
+        // its way, and a degrade under it would leave the witness believing that the secondary is
+        // in sync.
         let was_spent = self.is_spent && self.record.as_ref() == Some(record);
         self.is_spent = match entry {
             Entry::Note(_) => was_spent,
@@ -102,6 +105,9 @@ impl<C: Clone + Eq> Ledger<C> {
             }))
         };
         let is_unreachable = secondary == Replication::Unreachable;
+        // The witness must know this tenure before anything else. It begins in sync only after a
+        // switchover whose secondary still follows; any other tenure begins with a grant to
+        // degrade.
         match &record.tenure {
             Some(known) if known == tenure => {}
             Some(known) if !known.is_before(tenure) => return Err(Error::Superseded),
@@ -113,6 +119,9 @@ impl<C: Clone + Eq> Ledger<C> {
         let is_noted = self.record.as_ref() == Some(record);
 
         let note = || propose(Entry::Note).filter(|_| !is_noted);
+        // A grant is given back in three steps: `Settle` makes it unusable, the secondary stores
+        // that entry, and only then is `Clear` sent. So no grant is cleared while the secondary
+        // lacks an acknowledged write (I12).
         Ok(match (record.grant, self.is_spent && is_noted) {
             (Some(Grant::Degrade), false) if !is_unreachable => propose(Entry::Settle),
             (Some(Grant::Degrade), false) if !is_degraded => propose(Entry::Degrade),

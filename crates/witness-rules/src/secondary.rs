@@ -53,6 +53,8 @@ impl<C: Clone + Eq> Voter<C> {
     /// `Outdated`.
     pub fn observe(&mut self, record: &Record<C>) -> Result<(), Error> {
         record.check_follows(self.record.as_ref())?;
+        // Keep the promise if the record is the claim itself, or is of a later tenure. The
+        // promotion may then have happened, and the node must not follow the old primary again.
         self.promise.take_if(|(claim, _)| {
             let both = claim.tenure.as_ref().zip(record.tenure.as_ref());
             both.is_some_and(|(own, new)| !own.is_before(new)) && claim != record
@@ -116,8 +118,10 @@ impl<C: Clone + Eq> Voter<C> {
         if !claim.grants(Grant::Promote, tenure) {
             return Err(Error::NotGranted);
         }
+        // A promise binds one claim. One about an earlier claim neither helps nor hinders this one.
         let own = self.promise.as_ref().filter(|(known, _)| known == claim);
         let promise = next(own.map(|(_, promise)| *promise))?;
+        // Both checks precede the new promise, so an outdated claim cannot replace a later one's.
         self.observe(claim)?;
         self.promise = Some((claim.clone(), promise));
         Ok(())
@@ -134,6 +138,8 @@ pub fn release_request<C: Clone>(
     registered: usize,
 ) -> Option<Request<C>> {
     let majority = |nodes: usize| nodes / 2 + 1;
+    // The smallest order names a bare majority of the centre, and starts with a majority of those.
+    // The nodes that may still accept must be fewer than that.
     let unspent = registered.saturating_sub(spent);
     let is_unusable = spent >= majority(registered) && unspent < majority(majority(registered));
     let tenure = claim.tenure.clone().filter(|_| is_unusable)?;

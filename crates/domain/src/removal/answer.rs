@@ -192,6 +192,8 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         state.header.line != LineId::Main,
         matches!(context.actor, Actor::Node(_)),
     );
+    // A branch only takes copies of the main line's holds from a node. Nobody can answer them
+    // there.
     let result = match command {
         Command::Record {
             history,
@@ -231,6 +233,7 @@ fn record(
     items: &[MustRepeat],
     coverage: Option<Coverage>,
 ) -> Result<Effect, Rejection> {
+    // An operator's file cannot prove that no later record exists, so it never closes a gap.
     match (context.actor, coverage) {
         (Actor::Node(_), _) | (Actor::Operator(_), None | Some(Coverage::Until(_))) => {}
         _ => return Err(Rejection::NotAllowed),
@@ -246,6 +249,7 @@ fn record(
         .plan(id)
         .is_some_and(|plan| plan.boundary.is_some() && plan.shadow.is_none())
     {
+        // A pausing branch sends its items before any rollover has created its history (I13).
         ledger::open_branch(state, id, None);
     }
     let before = ledger::history(state, id)
@@ -258,6 +262,7 @@ fn record(
     };
     let (mut count, mut gap) = (0, None);
     state.dropped.change(id, |history| {
+        // The gap narrows in the entry that places these holds, never before them.
         coverage.into_iter().for_each(|read| history.cover(read));
         (count, gap) = (history.unanswered.saturating_sub(before), history.gap);
     });
@@ -384,6 +389,7 @@ fn repeat_all(
     if chosen.len() > BATCH_MAX {
         return Err(Rejection::TooMany);
     }
+    // Check every item before the first repeat, so that a rejected command changes nothing (I9).
     let items = unanswered(state, id, chosen.iter())?;
     if let Some(rejection) = items.iter().find_map(|item| repeat_refusal(state, item)) {
         return Err(rejection);
@@ -421,6 +427,8 @@ fn waive(
     if matches!(selection, Selection::Items(numbers) if numbers.len() > BATCH_MAX) {
         return Err(Rejection::TooMany);
     }
+    // The approval covers an exact list and gap. An item that has arrived since must not be waived
+    // unseen.
     if *waiver != Waiver::from_state(state, id, selection.clone(), waiver.gap.is_some()) {
         return Err(Rejection::ChangedSince);
     }
@@ -446,6 +454,7 @@ fn waive(
     let (have, need) = (counted.have, counted.need);
     let event = Event::new(Kind::ActApproved).detail(&detail);
     let mut effect = Effect::done(Answer::Approved { have, need }, event);
+    // A waiver gives access back, so nothing is lifted before the last approval (I15).
     if have < need {
         return Ok(effect);
     }

@@ -50,11 +50,14 @@ pub(crate) fn roll_over(
 ) -> Result<Vec<Event>, Rejection> {
     let id = &evidence.session;
     let all = evidence.must_repeat.iter();
+    // An item that the branch sent early may have its answer already, and keeps it.
     let open: Vec<_> = all
         .map(|item| with_lists(state, item, evidence))
         .filter(|item| stored_item(state, id, item).is_none_or(|stored| stored.reply.is_none()))
         .collect();
     check(state, context, &open, replies)?;
+    // The evidence only counts the items beyond its limit. At least that many must be stored
+    // already, or closing the gap would let their removals lapse (I13).
     let listed: BTreeSet<u64> = evidence
         .must_repeat
         .iter()
@@ -68,6 +71,7 @@ pub(crate) fn roll_over(
     {
         return Err(Rejection::EvidenceDiffers);
     }
+    // Nothing below can reject. The evidence covers the whole branch, so no gap remains.
     if !open.is_empty() {
         ledger::open_branch(state, id, None);
     }
@@ -78,6 +82,7 @@ pub(crate) fn roll_over(
         let stored = stored_item(state, id, &change).cloned();
         // Another record has this number. Holding the item gives it a number of its own.
         let is_displaced = stored.is_none() && ledger::item(state, id, change.sequence).is_some();
+        // A waiver that takes two operators does not fail the rollover. Its item is held instead.
         let reply = replies.get(&change.sequence).filter(|reply| match reply {
             Reply::Repeated => true,
             Reply::Waived { .. } => !answer::waiver_takes_two(state, &change),
@@ -111,6 +116,7 @@ fn check(
     open: &[MustRepeat],
     replies: &BTreeMap<u64, Reply>,
 ) -> Result<(), Rejection> {
+    // A caller whose key the branch removed must not roll over, and so waive that removal itself.
     let own = CallerId::from_actor(context.actor).map(AccessTarget::Caller);
     if open
         .iter()
@@ -118,11 +124,13 @@ fn check(
     {
         return Err(Rejection::CallerRetired);
     }
+    // An operator must answer each item, if only to hold it. A node's automatic rollover holds all.
     let numbers = open.iter().map(|item| item.sequence);
     let unanswered: Vec<u64> = numbers.filter(|item| !replies.contains_key(item)).collect();
     if !unanswered.is_empty() && !matches!(context.actor, Actor::Node(_)) {
         return Err(Rejection::Unanswered(unanswered));
     }
+    // Repeats have their own, earlier entries. This entry only verifies their effect.
     let mut repeated = open
         .iter()
         .filter(|item| replies.get(&item.sequence) == Some(&Reply::Repeated));
@@ -161,6 +169,7 @@ pub(crate) fn answer_holds(
     let answered: Vec<_> = answered
         .filter(|(reply, _)| **reply != Reply::Held)
         .collect();
+    // Check every answer before the first is stored, so that a rejection changes nothing (I9).
     for (reply, item) in &answered {
         let is_present = |one| bind::is_present(state, &item.change.of, one);
         match reply {

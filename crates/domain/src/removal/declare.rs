@@ -44,6 +44,8 @@ pub(crate) fn recording(
 ) -> Effect {
     let scope = Some(removes)
         .filter(|scope| !matches!(scope, Removes::Nothing) && state.rules().holds_removals());
+    // Removals come from comparing the states before and after the handler. They go into the audit
+    // record, because that is all that survives if this entry is dropped (I13).
     let before = scope.map(|scope| (scope, Box::new(state.clone())));
     let mut effect = handler(state);
     let is_done = matches!(effect.result, outcome::Result::Done(_));

@@ -77,9 +77,12 @@ pub(super) fn record(state: &mut State, id: &SessionId, items: &[MustRepeat]) ->
         (items.iter().cloned()).partition(|item| collect::is_own_change(item.kind));
     let mut events = ledger::record(state, id, &others);
     for mut item in own {
+        // A record can be sent again after a later item has absorbed it.
         if relatives(state, id, &item).any(|later| covers(&later.change, &item)) {
             continue;
         }
+        // The new item takes over the earlier ones' removals in this same entry, so their holds
+        // never lapse (I13). An answered item is left alone.
         let earlier = relatives(state, id, &item)
             .filter(|stored| stored.reply.is_none() && stored.change.sequence < item.sequence);
         let mut release = HoldRelease::default();

@@ -54,6 +54,8 @@ pub(super) fn repeat(
             continue;
         }
         let removal = substitute(state, &item, held);
+        // Skip what is gone already. A substitute must not hit a credential that was set up after
+        // the held one was removed.
         if !bind::is_present(state, of, held) || !bind::is_present(state, of, &removal) {
             continue;
         }
@@ -95,6 +97,8 @@ pub(super) fn repeat(
         events.push(event.by(By::Operator(by.clone())));
     }
     record_suspension(state, &item, &retired, &events);
+    // Whatever the steps above could not remove stays blocked after the answer (I13). Rules are
+    // left out, because they are part of the settings now.
     let lasting = item
         .blocked(state)
         .filter(|one| !one.is_rule())

@@ -43,6 +43,7 @@ async fn promote(coordinator: Coordinator<'_>, on_decision: impl Fn(&Decision)) 
                 on_decision(&decision);
                 coordinator.start(&decision).await
             };
+            // The next round retries. Nodes that have stored the order pass it on by themselves.
             if let Err(refusal) = promoted.await {
                 let refusal = refusal.message();
                 if refusal != last_refusal {
@@ -63,6 +64,7 @@ impl Observer {
     async fn observe(&mut self, node: &Node) -> Option<()> {
         let state = node.main().state();
         let (settings, tenure) = (state.witness()?.settings(), witness::tenure(&state)?);
+        // A real claim would keep the primary from degrading, so observe mode only makes a dry run.
         let options = ClaimOptions {
             automatic: true,
             dry_run: true,

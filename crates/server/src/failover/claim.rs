@@ -35,11 +35,15 @@ impl Coordinator<'_> {
                 false => "a switchover or a change of the witness was in progress".to_owned(),
             }));
         };
+        // The witness's record shows that the secondary had every write, not that these disks still
+        // do. So check the log before claiming: it may come from a disk snapshot.
         if let Err(why) = secondary::check_log(self.node, settings, tenure, best.last).await
             && !planted::is(Fault::RefusedClaimUsed)
         {
             return Some(Err(why));
         }
+        // A majority includes a node with each protected write, and overlaps the majority that
+        // renews the old primary's read lease.
         if terms.voters.len() <= terms.left_out.len() || tenure.primary == terms.centre {
             let why = "the witness supports only a majority of the secondary's nodes";
             return Some(Err(why.to_owned()));
@@ -71,6 +75,8 @@ impl Coordinator<'_> {
             return Ok(decision(order, "planted"));
         }
         let checked = async {
+            // The nodes were frozen before the grant existed. Freezing them again binds them to it,
+            // and they respond only once the read lease has ended.
             let (reports, _, why) = self.freeze_under(centre, &grant).await?;
             check_reports(&order.terms, &reports)?;
             // Every voter must have outlasted the old primary's lease.
@@ -113,6 +119,8 @@ impl Coordinator<'_> {
             automatic: true,
             dry_run: false,
         };
+        // Claim before freezing. If the primary is alive, the witness refuses, and replication goes
+        // on undisturbed. Once the claim is granted, the primary cannot degrade (I12).
         let grant = secondary::claim(self.node, &order.settings, &tenure, options).await;
         let grant = grant.map_err(not_promoted)?;
         tracing::warn!(primary = %tenure.primary, "the primary is lost; promoting this centre under the standing order");
@@ -149,6 +157,8 @@ impl Coordinator<'_> {
         let members = member_ids(centre);
         let reports = freeze::collect(self.node, self.entropy, members, Some(grant)).await;
         let (mut evidence, best) = self.summarise(&reports)?;
+        // The grant was requested from this node's state, which may lag. It proves nothing unless
+        // the best log has the same witness and tenure.
         evidence.claimed = best.is_covered_by(grant);
         let (loss, why) = evidence.claim();
         if !reports.has_majority() {
@@ -160,6 +170,8 @@ impl Coordinator<'_> {
                 "the witness's grant does not cover this centre's log ({why}): assess again"
             )));
         }
+        // The logs are final now. The best must reach the last protected entry that the witness
+        // knows.
         if let Some(known) = best.witness.as_deref() {
             let checked =
                 secondary::check_log(self.node, &known.settings, &known.tenure, best.last);
@@ -173,6 +185,7 @@ impl Coordinator<'_> {
         grant: &SignedRecord,
         result: Result<T, Refusal>,
     ) -> Result<T, Refusal> {
+        // No order exists yet. A claim that stayed would keep a live primary from degrading.
         if result.is_err() {
             secondary::give_back(self.node, grant).await;
         }

@@ -146,13 +146,18 @@ impl<'a> OldPrimary<'a> {
         let mut loss_evidence = None;
         if let Some((mut new, best)) = new {
             if self.is_reachable() && !self.target.is_rival {
+                // Freeze and read first, because that can be undone. The order is sent only if the
+                // loss that the logs show is within the signed terms.
                 let members = self.target.members.clone();
                 let reports = freeze::collect(self.node, entropy, members, None).await;
                 new.stopped = self.target.read_logs(&reports, &best);
+                // A reading that bounds nothing is no reason to keep those nodes frozen.
                 match new.stopped {
                     Some(_) => frozen = reports.ids(),
                     None => self.release(&reports.ids()).await,
                 }
+                // The unread nodes could go on committing, so the order would only stop the others
+                // in vain.
                 if !has_fallback && reports.leaves_voting_quorum() {
                     return Err(self.not_fenced(&OrderReplies::default()));
                 }
@@ -207,8 +212,11 @@ impl<'a> OldPrimary<'a> {
             true => promotion::SILENT_PROBE_TIMEOUT,
             false => promotion::PROMOTION_RPC_TIMEOUT,
         };
+        // The point of no return: each node that accepts the order has stopped for good.
         let replies = self.send_order(order, frozen, timeout).await;
         let mut is_acknowledged = self.target.is_majority(replies.fenced.len());
+        // A majority of the known members is no fence if the old primary has changed its nodes
+        // unnoticed. The fenced nodes' logs show whether a quorum may remain (I12).
         if is_acknowledged && self.target.needs_last_members(frozen, &replies.fenced) {
             let tails = self.node.dropped_tails();
             is_acknowledged = !tails
@@ -224,6 +232,8 @@ impl<'a> OldPrimary<'a> {
         if !is_acknowledged && hook.is_none() && !accepts_split_brain {
             return Err(self.not_fenced(&replies));
         }
+        // If too few nodes stayed frozen until they were fenced, the logs may have grown since they
+        // were read. Drop that evidence, and check the loss again without it.
         let is_reading_valid = self.target.is_reading_valid(frozen, &replies.fenced);
         if let Some(loss_evidence) = &mut loss_evidence {
             loss_evidence.stopped = loss_evidence.stopped.filter(|_| is_reading_valid);
@@ -235,6 +245,7 @@ impl<'a> OldPrimary<'a> {
         {
             stopped.had_degraded |= replies.degraded;
         }
+        // The hook runs only if the nodes did not acknowledge, and only after the loss was checked.
         let fencing = match hook {
             _ if is_acknowledged => Fencing::Acknowledged,
             Some(hook) if self.run_hook(hook).await => Fencing::Hook,

@@ -22,6 +22,8 @@ pub(super) async fn collect(
     let mut reports = FreezeReports::default();
     for _ in 0..ROUNDS_MAX {
         let epoch = node.main().reference().epoch.saturating_add(1);
+        // The id must be new. If a released node could be frozen under its old id again, terms that
+        // were signed for its earlier log would become valid again.
         let mut id = FreezeId([0; 16]);
         entropy.fill(&mut id.0);
         let targets = members.iter().copied().collect();

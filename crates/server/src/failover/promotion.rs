@@ -144,9 +144,12 @@ impl Coordinator<'_> {
     /// `NOT_PROMOTED` if no node can be frozen or read.
     pub async fn assess(&self, centre: &Centre) -> Result<Assessment, Refusal> {
         let was_frozen = self.node.failover().standing().freeze.is_some();
+        // Freeze before choosing a log. A running node could still acknowledge an entry beyond the
+        // boundary, and the promotion would lose that write (I11).
         let reports = self.freeze(centre).await;
         let (mut loss_evidence, best) = self.summarise(&reports)?;
         let mut terms = self.terms(centre, &reports, &best, Loss::Unknown);
+        // Only a dry run: nobody has signed yet, and a claim would keep the primary from degrading.
         let witness = self.claim_manually(&terms, &best, true).await;
         loss_evidence.claimed = matches!(witness, Some(Ok(_)));
         loss_evidence.behind = claim::is_behind(witness.as_ref());
@@ -216,6 +219,8 @@ impl Coordinator<'_> {
         if state.promotion_order().map(|order| &order.terms) == Some(&terms) {
             return Err(rejected(self.node, &state, Rejection::AlreadySo));
         }
+        // A retry continues with the stored order. It is final, so it needs no new signatures, and
+        // the logs are not assessed again.
         let accepted = self.node.failover().standing().accepted;
         let accepted = accepted.filter(|order| order.terms == terms);
         let is_repeat = accepted.is_some();
@@ -228,11 +233,16 @@ impl Coordinator<'_> {
             needed: state.policy().approvals,
             decision: None,
         };
+        // Nothing is claimed or fenced before the last approval. Nodes may have been released or
+        // have returned since the assessment, so the signed terms are then compared with the logs
+        // again.
         let mut new = match is_repeat {
             true => None,
             false if progress.approvals < progress.needed => return Ok(progress),
             false => Some(self.reassess(&order.terms, &centre).await?),
         };
+        // Try the witness first, because its grant needs no contact with the old primary. It proves
+        // nothing about a rival line of this epoch, which must be fenced.
         let claimed = match &new {
             Some((evidence, best)) if !evidence.contested => {
                 self.claim_manually(&order.terms, best, false).await
@@ -254,6 +264,8 @@ impl Coordinator<'_> {
             Some(Err(why)) => Some(why),
             None => None,
         };
+        // Without a grant, fence before any voter gets the order. Otherwise both main lines could
+        // acknowledge writes (I12).
         let outcome = self.fence(&state, &order, new).await;
         let outcome = outcome.map_err(|refusal| match (not_granted, &refusal) {
             (Some(why), Refusal::NotFenced { .. } | Refusal::NotPromoted { .. }) => {
@@ -285,6 +297,8 @@ impl Coordinator<'_> {
     /// cases, repeat the command.
     pub async fn start(&self, decision: &Decision) -> Result<(), Refusal> {
         let order = &decision.order;
+        // Each voter checks its own freeze and stores the order. From then on it needs no
+        // coordinator, so an error here does not mean that the promotion is off.
         let voters = order.terms.voters.keys();
         let calls = voters.map(|voter| self.node.failover_client().send_order(*voter, order));
         if let Some(error) = join_all(calls).await.into_iter().find_map(Result::err) {
@@ -296,6 +310,8 @@ impl Coordinator<'_> {
         self.wait_until_started(&order.terms, decision.deadline)
             .await?;
         self.pending.set(None);
+        // The promotion is complete. If fenced nodes can be read, wait briefly for their dropped
+        // removals to be held (I13). After a timeout, the gap is still reported.
         let deadline = Instant::now() + HOLDS_TIMEOUT;
         let is_unread = || {
             let state = self.node.main().state();
@@ -339,7 +355,9 @@ impl Coordinator<'_> {
             }
         });
         let released = join_all(calls).await;
+        // The collected approvals name freezes that the release has voided.
         self.pending.set(None);
+        // A claim outlasts the freezes, and would keep the primary from degrading.
         if let Some(claim) = secondary::unused_claim(self.node) {
             secondary::give_back(self.node, &claim).await;
         }
@@ -434,6 +452,7 @@ impl Coordinator<'_> {
         verify: impl FnOnce(&State, &Act) -> Result<(OperatorId, Approval), Refusal>,
     ) -> Result<PromotionOrder, Refusal> {
         let old = OldPrimary::find(self.node, state, &terms.centre);
+        // Only the old primary's logs can prove a bound.
         if matches!(terms.accepted_loss, Loss::AtMost(_))
             && old.is_some_and(|old| !old.is_reachable())
         {
@@ -447,6 +466,7 @@ impl Coordinator<'_> {
         self.check_can_coordinate(&terms)?;
         check_dead_nodes(&terms, dead)?;
         let now = self.node.time().max(state.header().clock);
+        // Approvals add up only for identical terms, and one operator counts once (I15).
         let pending = self.pending.read().filter(|(other, _)| *other == terms);
         let mut by = pending.map(|(_, by)| by).unwrap_or_default();
         by.retain(|_, approval| now < approval.statement.expires_at);

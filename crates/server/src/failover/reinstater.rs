@@ -83,6 +83,8 @@ async fn is_majority(node: &Node, state: &State, fenced: &BTreeSet<NodeId>) -> b
 
 async fn reinstate(node: &Node, state: &State, centre: CentreName) -> Result<(), Refusal> {
     let mut plan = assess_reinstatement(node, state, &centre, &BTreeSet::new(), 1).await?;
+    // Reinstatement wipes the old nodes. Leave it to operators unless it is proved that the dropped
+    // entries hold no acknowledged write.
     if plan.acknowledged != Some(false) {
         return Ok(());
     }

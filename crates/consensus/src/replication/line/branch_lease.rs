@@ -56,9 +56,12 @@ impl BranchLease<'_> {
         self,
         request: impl Future<Output = Result<(), E>>,
     ) -> Result<(), E> {
+        // Read the clocks first. The grantor decides later than this, so a slow response shortens
+        // the lease, and cannot carry it past the primary's wait.
         let requested = lease::now(self.0);
         request.await?;
         self.0.inner.lease.send_if_modified(|last| {
+            // The two grantors are called concurrently. A late response must not shorten the lease.
             let is_later = last.is_none_or(|last: Stamp| last.monotonic <= requested.monotonic);
             if is_later {
                 *last = Some(requested);
@@ -73,6 +76,7 @@ impl BranchLease<'_> {
         if self.covers(was_closed) {
             return true;
         }
+        // Subscribe before checking again, so that no renewal is missed in between.
         let mut renewals = self.0.inner.lease.subscribe();
         while !self.covers(was_closed) {
             let renewed = tokio::time::timeout_at(deadline, renewals.changed()).await;

@@ -29,6 +29,8 @@ pub(crate) async fn guard(line: Line) {
     let mut progress = SecondaryProgress::now(&line);
     loop {
         if !line.is_leader() {
+            // A verdict is valid only for the leader that measured it. Start afresh on the next
+            // election.
             line.inner.due.send_replace(None);
             line.until_leader().await;
             progress = SecondaryProgress::now(&line);
@@ -46,6 +48,8 @@ pub(crate) async fn guard(line: Line) {
         let Some(command) = due.filter(|_| !needs_witness) else {
             continue;
         };
+        // The change takes effect only as a log entry. A promotion can then tell from the log
+        // whether an unprotected response was possible.
         let deadline = Instant::now() + DEFAULT_TIMEOUT;
         let proposal = Proposal::by_node(line.inner.peers.me(), Command::Protection(command));
         let committed = matches!(
@@ -143,6 +147,8 @@ impl SecondaryProgress {
             Mode::Async => self.persisted < promise.sync_until,
             Mode::Strict => false,
         };
+        // Silence is not enough. The secondary must know that this mode allows a degrade, or its
+        // promotion could wrongly report no loss.
         let due = held_up
             && self.silent_since.elapsed() >= limit
             && promise.may_degrade(mode, self.persisted);

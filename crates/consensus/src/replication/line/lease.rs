@@ -37,6 +37,9 @@ pub(super) fn now(line: &Line) -> Stamp {
 /// reads need none. `strict` mode has its own, stronger rule.
 pub(super) fn length(state: &State) -> Option<Duration> {
     let protection = &state.header().protection;
+    // A dismissed witness counts until the secondary knows of that, because it could still be
+    // claimed. A degraded line needs no lease: the grant to degrade excludes a claim, or operators
+    // overrode it.
     let is_witnessed = state.witness().is_some() || protection.witnessed_until > 0;
     if !is_witnessed || protection.degraded_since.is_some() || planted::is(Fault::ReadWithoutLease)
     {
@@ -98,6 +101,8 @@ impl LeaderContact {
 
     /// Waits until no lease can rest on this node. The line must have stopped.
     pub(crate) async fn outlast_lease(&self) {
+        // The silence counts from the line's start if there was no contact, which covers a message
+        // that an earlier process accepted.
         if !planted::is(Fault::SkipLeaseWait) {
             tokio::time::sleep(LEASE_WAIT.saturating_sub(self.silence())).await;
         }

@@ -324,6 +324,7 @@ pub(crate) fn begin_restore(state: &mut State, backup: &Backup) -> Vec<Event> {
         (history.cluster, history.at) = (Some(backup.cluster), now);
         history.gap.iter_mut().for_each(|gap| gap.until = Some(now));
     });
+    // Preloaded items have no holds. Take them out, or `record` would skip them as already stored.
     let changes: Vec<_> = items(state, &id, 0)
         .map(|item| item.change.clone())
         .collect();
@@ -343,6 +344,7 @@ fn evict(state: &mut State) {
     if state.header.line != LineId::Main {
         return;
     }
+    // Evicting a history lifts its holds and hides its gap, so age alone is not enough (I13).
     let is_settled = |history: &&DroppedHistory| {
         state.header.clock.since(history.at) > KEPT_MS
             && history.unanswered == 0
@@ -411,10 +413,12 @@ pub(crate) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) 
     // Storing a hold hashes all its keys, so each is stored once.
     let mut holds = BTreeMap::new();
     for change in changes {
+        // Recording is idempotent: a retry neither duplicates an item nor undoes its answer.
         let Some(mut item) = numbered(state, id, change.clone()) else {
             continue;
         };
         let (of, removals) = (&change.of, legacy::removals(change));
+        // The dropped record names another line's credentials. Hold their counterparts here.
         item.held = exposure::covered(state, change);
         let account = bind::account(state, of).filter(|_| !change.has_namesake(state));
         let last_login = account.and_then(|account| account.last_login);
@@ -437,6 +441,7 @@ pub(crate) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) 
         let stored = || state.holds.get(of).cloned().unwrap_or_else(empty);
         let hold = holds.entry(of).or_insert_with(stored);
         hold.items.insert(item.key());
+        // Keep the settings from before the first held rule, so that a waiver can return to them.
         if hold.baseline.is_none() && item.held.iter().any(Removal::is_rule) {
             hold.baseline = current_settings(state, of);
         }
@@ -456,6 +461,7 @@ pub(crate) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) 
         .change(id, |history| history.unanswered += count);
     // A held operator may leave fewer than a held number of approvals needs.
     refresh_settings(state, &AccessTarget::Service);
+    // A hold stops new logins, but a thief may already have a token (I13).
     end_tokens(state, &targets);
     events
 }
@@ -539,6 +545,7 @@ impl HoldRelease {
     /// Updates the holds, and the settings that they tighten.
     pub(super) fn finish(self, state: &mut State) {
         for (of, keys) in self.0 {
+            // Restore the settings first: the baseline goes when the hold's last item does.
             refresh_settings(state, &of);
             let Some(hold) = state.holds.remove(&of) else {
                 continue;

@@ -107,6 +107,8 @@ pub enum Standing {
 #[must_use]
 pub fn standing(main: &State, branch: &Plan) -> Standing {
     let known = main.plan(&branch.session.id);
+    // Another opening of the same session is another branch, which this plan's lease does not
+    // cover.
     let known = known.filter(|plan| plan.opening_entry() == branch.opening_entry());
     match known.filter(|plan| !plan.branch_is_over()) {
         Some(Plan { lease: None, .. }) => Standing::Released,
@@ -119,6 +121,7 @@ pub fn standing(main: &State, branch: &Plan) -> Standing {
 
 /// Gives up the right to end the running branch's lease, because its witness or the power is gone.
 pub(crate) fn release(state: &mut State) {
+    // An ended lease stays ended: the primary may already be waiting to resume.
     let held = leased(state).filter(|(_, lease)| !lease.is_ended);
     if let Some(id) = held.map(|(plan, _)| plan.session.id.clone()) {
         state.plans.change(&id, |plan| plan.lease = None);
@@ -135,9 +138,12 @@ pub(super) fn end(
     if !matches!(context.actor, Actor::Node(_)) {
         return Err(Rejection::NotAllowed);
     }
+    // Check again at this log position: the lease may have been released since the leader called
+    // the witness, and the branch would then serve without renewals.
     let plan = endable(state, context.now).filter(|plan| plan.session.id == *id);
     let mut plan = plan.ok_or(Rejection::ChangedSince)?.clone();
     let lease = plan.lease.as_mut();
+    // Only the lease's own witness renews it, so another's promise to stop is worth nothing.
     let lease = lease.filter(|lease| lease.witness == granted_by);
     lease.ok_or(Rejection::EvidenceDiffers)?.is_ended = true;
     let phase = plan.phase;

@@ -35,6 +35,7 @@ pub(super) fn roll_over(
     events: &mut Vec<Event>,
 ) -> TransitionResult {
     let answer = end_branch(state, context, id, evidence, replies, gap_accepted, events)?;
+    // The final record exists only now. Copy the ledger's answers into it, including earlier ones.
     branch::update_record(state, id);
     Ok(answer)
 }
@@ -54,6 +55,7 @@ fn end_branch(
         .final_record
         .as_ref()
         .map(|record| record.evidence.is_some());
+    // Evidence is recorded once, so a second rollover changes nothing (I8).
     if plan.phase == Phase::RolledOver || has_evidence == Some(true) {
         return Err(Rejection::AlreadySo);
     }
@@ -73,6 +75,8 @@ fn end_branch(
         items = &[];
     }
     let source = (evidence, plan.opened_at);
+    // This is the last step that can reject, so nothing is changed before it (I9). The holds are
+    // placed no later than the pause is lifted, so no login can come between the two (I13).
     let held = if state.rules().holds_removals() && plan.shadow.is_none() {
         *events = branch::roll_over(state, context, evidence, replies)?;
         BTreeSet::new()
@@ -86,6 +90,7 @@ fn end_branch(
     // Keep the reason for the abandonment.
     let before = plan.final_record.as_ref();
     let before = before.and_then(|record| record.gap_accepted.clone());
+    // The used codes, logouts and request ids take effect in this entry, and are not kept with it.
     let record = BranchRecord {
         evidence: Some(Evidence {
             used_steps: None,
@@ -103,6 +108,7 @@ fn end_branch(
         ending: plan.ending(),
     };
     if plan.shadow.is_some() {
+        // The main line was never paused, so its tokens, codes and business day stay as they are.
         state.header.shadow = None;
         state.plans.set(Plan {
             phase: Phase::RolledOver,
@@ -112,6 +118,8 @@ fn end_branch(
         return plan_answer(id, Phase::RolledOver);
     }
     let closed_at = closing_time(state, context, evidence);
+    // The abandonment has already resumed the main line. Late evidence must not log everybody out
+    // again, but what the branch used must still be refused here (I6).
     if plan.phase == Phase::Abandoned {
         // A dropped branch may have served a little longer, but never past its closing time.
         let served_until = closed_at.min(plan.session.closes);
@@ -130,6 +138,8 @@ fn end_branch(
             state.put_account(account);
         }
     }
+    // No account is copied from the branch (I4). Ending the plan voids tokens and mailed codes.
+    // Authenticator codes and request ids come from outside, so each needs a step of its own (I6).
     end_plan(state, context, plan, Phase::RolledOver, record);
     refuse_used_codes(state, context, evidence, closed_at);
     refuse_early_requests(state, context, evidence);
@@ -242,6 +252,8 @@ fn check_evidence(
     plan: &Plan,
     evidence: &Evidence,
 ) -> Result<(), Rejection> {
+    // A session id alone does not identify a branch: an unplanned opening can start another under
+    // the same id. The boundary and the genesis digest do.
     let fits = plan.boundary.as_ref().is_some_and(|boundary| {
         boundary.at == evidence.boundary && boundary.digest == Some(evidence.genesis)
     });
@@ -313,8 +325,10 @@ fn end_plan(
         state.header.paused_for = None;
         state.header.current = None;
     }
+    // A late rollover must not move the business day back.
     state.header.business_day = state.header.business_day.max(day);
     state.header.line_since = context.now;
+    // A token from before this entry may have been ended on the branch, which is discarded (I6).
     line::end_short_lived(state);
 }
 
@@ -354,6 +368,7 @@ pub(super) fn end_abandoned(
         final_record,
         ..plan
     };
+    // The branch may have removed access that it never reported, so record that period (I13).
     let until = plan.may_have_served_until(context.now);
     open_gap(state, &plan.session, until);
     end_plan(state, context, plan, Phase::Abandoned, record);
@@ -383,6 +398,8 @@ pub(super) fn abandon(
         let problem = format!("a reason of 1 to {REASON_BYTES_MAX} bytes is needed");
         return Err(Rejection::BadValues(vec![problem]));
     }
+    // A silent branch may be cut off and still serving. The main line resumes only once that branch
+    // must have closed, or if a majority of its centre has promised not to start it.
     let ended = plan.session.closes.plus(state.policy.clock_skew_ms);
     if context.now < ended && !is_majority(state, &plan.session.centre, refused) {
         return Err(Rejection::OutsideSession {
@@ -397,6 +414,7 @@ pub(super) fn abandon(
         .plan(id)
         .is_some_and(|plan| !plan.awaits_evidence(state))
     {
+        // A majority refused to start the branch, so it removed nothing, and the new gap is void.
         ledger::close_gap(state, id);
     }
     plan_answer(id, Phase::Abandoned)
@@ -422,6 +440,7 @@ pub(super) fn answer_holds(
     events: &mut Vec<Event>,
 ) -> TransitionResult {
     operator(context)?;
+    // Holds from before rules version 6 are in the session's record, and not in the ledger.
     if ledger::history(state, id).is_none() {
         return older_holds::answer_holds(state, context, id, replies);
     }

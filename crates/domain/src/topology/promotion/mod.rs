@@ -279,6 +279,8 @@ fn check_approvals(
 ) -> Result<(), Rejection> {
     let (act, terms) = (certificate.act(), &certificate.terms);
     let is_automatic = certificate.standing_order().is_some();
+    // A standing order was signed before the disaster, so it cannot accept a loss, a split brain or
+    // a minority of the centre.
     let accepts_nothing = terms.accepted_loss == Loss::None
         && !terms.accepts_split_brain
         && terms.voters.len() > terms.left_out.len();
@@ -326,9 +328,11 @@ fn may_begin(
     if state.header.line != LineId::Main {
         return Err(Rejection::MainLineOnly);
     }
+    // A second leader may propose the same order again.
     if state.promotion_order() == Some(certificate) {
         return Err(Rejection::AlreadySo);
     }
+    // This state is the boundary's on every node, so the node list can be checked exactly here.
     may_promote(state, &certificate.terms)?;
     check_order(state, certificate)?;
     // The old primary and lagging nodes cannot check this: they may have other settings.
@@ -339,6 +343,7 @@ fn may_begin(
                 == witness::tenure_to_claim(state, &certificate.terms.centre)
             && (claim.standing_order.is_none() || claim.standing_order.as_ref() == settings)
     });
+    // The line must start from exactly the state that the order names.
     if context.genesis != Some(certificate.terms.genesis) || !is_own_claim {
         return Err(Rejection::EvidenceDiffers);
     }
@@ -351,6 +356,7 @@ fn may_begin(
 /// retired too.
 fn after(centres: &Centres, terms: &Terms) -> Option<Centres> {
     let mut primary = centres.named(&terms.centre)?.clone();
+    // Operators declared the other nodes dead. As members, they would leave the centre no majority.
     if terms.voters.len() <= primary.nodes.len() / 2 {
         primary
             .nodes
@@ -412,6 +418,7 @@ fn apply_promotion(
     centres: Centres,
 ) -> Effect {
     let terms = &certificate.terms;
+    // Decide this first: the steps below change the calendar, the plans and the primary.
     let keeps_logins = has_whole_history(state, terms, context.now);
     let moved = match state.primary().map(|former| former.name.clone()) {
         Some(former) if former != terms.centre => {
@@ -452,6 +459,8 @@ fn apply_promotion(
         })
         .approved_by(act, &certificate.by);
     let mut effect = Effect::done(Answer::Nothing, event);
+    // A promotion continues the main line, never a branch (I4). Each unfinished branch is
+    // abandoned, which lifts the pause and opens a gap until its evidence arrives (I13).
     while let Some(plan) = unfinished_branch_plan(state) {
         let id = &plan.session.id;
         let event = Event::new(Kind::SessionAbandoned)
@@ -480,6 +489,7 @@ fn apply_promotion(
         line::end_with_floor(state, context.now);
         state.header.line_since = context.now;
     }
+    // A lost write may have used a recovery code, which would then work a second time.
     if terms.accepted_loss != Loss::None {
         crate::auth::authenticator::recovery::void_all(state);
     }
@@ -488,6 +498,8 @@ fn apply_promotion(
         crate::directory::account::unused::void_warnings(state);
     }
     if state.rules().holds_removals() {
+        // A lost write may have removed access (I13). After an accepted split brain, the old
+        // primary may still be serving, so the gap has no end.
         let gap = (terms.accepted_loss != Loss::None).then(|| Gap {
             from: context.previous,
             until: (!terms.accepts_split_brain).then_some(context.now),
@@ -495,6 +507,7 @@ fn apply_promotion(
         let (epoch, head) = (state.header.epoch, state.header.audit);
         ledger::open(state, Cause::Promotion { epoch }, Some(head), gap);
     }
+    // Raise the epoch only here: the kept tokens and the dropped history name the old one.
     state.header.epoch = terms.epoch;
     let has_other = centres.secondary.is_some();
     state.header.protection = Protection {

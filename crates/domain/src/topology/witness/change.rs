@@ -166,6 +166,8 @@ pub(super) fn approve(
     validate_reason(reason)?;
     check_change(state, change)?;
     let target = Target::Named("witness".to_owned(), Act::Witness(change.clone()));
+    // With a fence hook, the secondary must be stopped before the last approval degrades the line.
+    // Check that before the approval is recorded, so that a rejection changes nothing.
     let mut others = target.approvals(state, context.now);
     others.retain(|other, _| *other != *operator);
     let is_last = u32::try_from(others.len() + 1).is_ok_and(|have| have >= state.policy.approvals);
@@ -212,6 +214,7 @@ fn appoint(state: &mut State, context: &Context<'_>, settings: &Settings, mut by
     if settings.mode != WitnessMode::Automatic {
         by.clear();
     }
+    // The new order gives no right to end a lease, so a running branch needs none from now on.
     if !settings.protects_drills {
         session::lease::release(state);
     }
@@ -221,6 +224,7 @@ fn appoint(state: &mut State, context: &Context<'_>, settings: &Settings, mut by
     } else {
         0
     };
+    // The same key is the same witness, whose record and grants stay valid.
     let is_kept = |witness: &&mut Arc<Witnessing>| witness.settings().key == settings.key;
     if let Some(witness) = state.header.witness.as_mut().filter(is_kept) {
         let witness = Arc::make_mut(witness);
@@ -230,6 +234,7 @@ fn appoint(state: &mut State, context: &Context<'_>, settings: &Settings, mut by
         witness.appointment = Appointment { settings, by };
         return;
     }
+    // Another witness knows nothing of the old one's grants, so it starts with a new tenure.
     dismiss(state, context);
     state.header.witness = Some(Arc::new(Witnessing {
         order_pending_at,
@@ -253,6 +258,7 @@ fn override_grant(state: &mut State, context: &Context<'_>) -> Option<Event> {
         witness.is_overridden = true;
     }
     let protection = &mut state.header.protection;
+    // The operators' order also lifts the wait for a dismissed witness's removal to be confirmed.
     protection.witnessed_until = 0;
     let event = Event::new(Kind::ProtectionDegraded)
         .facts(Facts::WitnessOverride {})

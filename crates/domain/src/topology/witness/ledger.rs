@@ -54,6 +54,7 @@ pub(super) fn record(
 ) -> Result<Effect, Rejection> {
     let mut witness = witness_for_node(state, context)?;
     let tenure = tenure(state).ok_or(Rejection::NotFounded)?;
+    // The witness may have been replaced since the leader got this record.
     if signed.witness != witness.settings().key {
         return Err(invalid("another witness signed the record"));
     }
@@ -70,6 +71,8 @@ pub(super) fn record(
         RecordUse::Degrade => Entry::Degrade(record),
         RecordUse::Settle => Entry::Settle(record),
     };
+    // The ledger rejects an outdated record and a missing or spent grant. The replication status
+    // changes only after that, so this entry never degrades the line without a grant (I12).
     witness.ledger.apply(&tenure, &entry).map_err(invalid)?;
     witness.last = Some(signed.clone());
     let protection = &mut state.header.protection;
@@ -86,6 +89,7 @@ pub(super) fn record(
             Event::new(Kind::ProtectionDegraded).detail(format!("under grant {sequence}"))
         }
         RecordUse::Settle => {
+            // The leader gives the grant back only once the secondary has stored this index.
             witness.settled_at = context.at.index;
             witness.is_overridden = false;
             let recovered = protection.recover(context.now);
@@ -123,6 +127,7 @@ pub(super) fn confirm_order(
     index: u64,
 ) -> Result<Effect, Rejection> {
     let mut witness = witness_for_node(state, context)?;
+    // Zero means that no order is pending. A greater index is a newer order than was confirmed.
     if !(1..=index).contains(&witness.order_pending_at) {
         return Err(Rejection::AlreadySo);
     }

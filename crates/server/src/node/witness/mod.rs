@@ -70,7 +70,10 @@ impl WitnessProcess {
         });
         let bound = BoundListener::bind(Listener::Peer, address)?;
         let health = health.map(BoundHttpListener::bind).transpose()?;
+        // The folder is locked before its record is read. Two processes with one record could each
+        // give one of the two grants (I12).
         let witness = Witness::open(&config.data, cluster, identity.key(), sign).await?;
+        // A witness that went back still starts, so that nodes and `/readyz` can report the cause.
         if let Err(refusal) = witness.record().await {
             tracing::error!("{refusal}");
         }

@@ -153,6 +153,8 @@ impl RemovalReader {
             if self.read.contains(&id) {
                 continue;
             }
+            // A wiped machine's former trail is on its own disk, so it reads that even as a
+            // follower.
             if id.slot() == self.node.id().slot() {
                 self.read_former_trail(id).await?;
             } else if main.is_leader() && centres.node_in_slot(id).is_none() && self.is_in_epoch(id)
@@ -219,6 +221,9 @@ impl RemovalReader {
         if (summary.last, summary.voters.0.len()) > (self.best.0, self.best.1.0.len()) {
             self.best = (summary.last, summary.voters);
         }
+        // This node's items are on hold by now. Close the gap only once the nodes that were read
+        // overlap every quorum of the old line: until then, another may have a removal that they
+        // lack (I13).
         let (_, centres) = self.start().await?;
         if centres.is_some_and(|centres| self.completes_majority(&centres, id)) {
             self.record(Vec::new(), Some(Coverage::Complete)).await?;
@@ -286,6 +291,8 @@ impl RemovalReader {
                 };
             }
             for row in rows {
+                // A missing record could be a removal, so the numbers and the hash chain must be
+                // unbroken.
                 if next.is_some_and(|next| next != row.sequence)
                     || head.is_some_and(|head| !row.follows(&head))
                 {
@@ -294,6 +301,8 @@ impl RemovalReader {
                 (head, next) = (Some(row.head()), Some(row.sequence.saturating_add(1)));
                 count += 1;
                 collector.add(&row);
+                // Only a committed record narrows the gap: a later leader may have replaced any
+                // other.
                 if summary.is_some_and(|one| row.sequence < one.uncommitted_from) {
                     until = Some(row.at);
                 }

@@ -82,6 +82,7 @@ impl FailoverClient {
             )
         });
         let mut reports = join_all(requests).await;
+        // Exclude one report at a time, because that can make another one the best.
         while let Some((node, freeze)) = exclude_unusable_report(&mut reports, Error::Promotion) {
             if let Err(error) = self.request_release(node, freeze).await {
                 tracing::warn!(%node, %error, "cannot unfreeze a node that is excluded from the promotion");
@@ -302,6 +303,8 @@ pub(crate) async fn send_order_to_late_nodes(node: &Node, main: &Line) {
         if !is_due && !has_conflicting_line(node, peer.node, main) {
             continue;
         }
+        // The order is sent as begun: a late node need not be frozen, and only has to stop or to
+        // join.
         let delivery = node
             .failover_client()
             .deliver_order(peer.node, &order, true, None)
@@ -310,6 +313,7 @@ pub(crate) async fn send_order_to_late_nodes(node: &Node, main: &Line) {
         tracing::warn!(node = %peer.node, delivered = delivery.is_ok(), error, "sent the promotion order to a node that is behind");
         let Ok(delivery) = delivery else { continue };
         node.failover_client().note_accepted(peer.node, epoch);
+        // The peer has a rival order. Verify it here too, because this line may have to stop (I12).
         if let OrderResponse::Conflict(other) = delivery
             && let Err(error) = node.failover().receive_order(*other, false, None).await
         {

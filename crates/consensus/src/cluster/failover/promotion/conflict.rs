@@ -58,6 +58,7 @@ pub(super) async fn notify_peers(node: &Node, accepted: &PromotionOrder, other: 
         if node.failover_client().has_accepted(peer.node, epoch) {
             return None;
         }
+        // A peer on this node's line lacks the rival's order. Any other lacks this node's.
         let (order, has_begun) = match status.beginning == own {
             true => (other, false),
             false => (accepted, began),

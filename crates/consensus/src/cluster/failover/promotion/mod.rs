@@ -115,8 +115,14 @@ impl Failover {
                 .inspect_err(|error| tracing::warn!(%error, "cannot replay the local log; fetching the new epoch's initial state from a peer"))
                 .ok(),
         };
+        // Every node must start from the same state. The local log serves only if both its last
+        // entry and its digest are the order's; a shorter, longer or diverged one is replaced by a
+        // peer's state.
         let own = tail.filter(|tail| tail.last == terms.boundary && tail.digest == terms.genesis);
         let genesis = if let Some(tail) = own {
+            // The genesis includes entries that this node never applied. Write their audit records
+            // first: the state holds only the chain's head, and the new line continues from there
+            // (I7).
             write_rows(&old, tail.rows.clone()).await?;
             let path = layout::epoch_genesis(self.local.data(), &reference);
             let header = Header::new(Kind::Base, old.reference(), Some(terms.boundary));
@@ -131,6 +137,7 @@ impl Failover {
         } else {
             self.fetch_initial_state(&reference, terms).await?
         };
+        // The genesis is on disk by now. A restart in the new epoch reads it from there (`base`).
         drop(old);
         Box::pin(
             self.local
@@ -209,6 +216,9 @@ pub(crate) async fn follow(node: Node) {
             conflict::notify_peers(&node, accepted, other).await;
         } else if let Some(order) = &now.accepted {
             let is_next = order.terms.epoch > node.main().reference().epoch;
+            // A stored order is acted on until its line runs, so a crash or the loss of the
+            // coordinator only delays the promotion. A fenced node keeps the order, but starts
+            // nothing.
             if is_next
                 && !node.failover().facts().is_fenced_by(&order.terms, &now)
                 && let Err(error) = Box::pin(node.failover().start_new_epoch(order)).await
@@ -227,6 +237,8 @@ pub(crate) async fn follow(node: Node) {
 pub(crate) fn initial_voters(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
     let order = node.failover().standing().accepted?;
     let terms = order.terms;
+    // Raft would start with a majority of the voters, which may be too few to rule out a loss
+    // (I11).
     (terms.epoch == main.reference().epoch
         && terms.voters.contains_key(&node.id())
         && overlap::is_complete(node, &terms))
@@ -242,6 +254,7 @@ pub(crate) async fn propose_first_entry(node: &Node, main: &Line) -> Result<(), 
     // Apply the whole log before proposing, because it may already contain the epoch's first entry.
     main.lead_and_apply(Instant::now() + DEFAULT_TIMEOUT)
         .await?;
+    // Check the epoch again, now that the log is applied: an earlier leader may have done this.
     let order = node.failover().standing().accepted;
     let order = order.filter(|order| order.terms.epoch == reference.epoch);
     let (Some(order), true) = (order, main.state().header().epoch != reference.epoch) else {

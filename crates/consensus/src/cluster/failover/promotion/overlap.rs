@@ -70,6 +70,8 @@ async fn add(node: &Node, member: NodeId, order: &PromotionOrder) -> Result<(), 
         ))],
     );
     let id = FreezeId(unique.0.first_chunk().copied().unwrap_or_default());
+    // Freeze before comparing with the boundary: a running member could still protect another
+    // write.
     let report = client
         .request_freeze(member, terms.epoch, id, terms.old, None)
         .await?;
@@ -89,6 +91,8 @@ async fn add(node: &Node, member: NodeId, order: &PromotionOrder) -> Result<(), 
         // The member may have renewed the old primary's read lease.
         tokio::time::sleep(LEASE_WAIT).await;
     }
+    // The order may not name this member's current freeze, so it is sent as already begun. Passing
+    // the freeze id makes the member refuse if it has been released since its log was read.
     let response = client
         .deliver_order(member, order, true, Some(report.freeze.id))
         .await?;

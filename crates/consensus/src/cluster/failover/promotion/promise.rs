@@ -45,6 +45,9 @@ impl Failover {
         };
         let frozen = async move { this.store_freeze(request).await };
         let mut report = run_to_completion(frozen).await?;
+        // A restart looks the same as being fenced for an override, after which the witness's
+        // record would wrongly show this centre in sync. Only catching up with a leader rules that
+        // out.
         report.may_miss_override = self.standing().can_be_fenced && !self.local.has_followed();
         if is_claimed {
             // If the line restarts meanwhile, the report's freeze id is void.
@@ -55,6 +58,8 @@ impl Failover {
 
     /// Does the I/O of the step that [`promise::freeze`] decides, and reports this node's log.
     async fn store_freeze(&self, request: FreezeRequest) -> Result<FreezeReport, Error> {
+        // The lock is held until the log has been read, so no release can restart the line in
+        // between.
         let _one_at_a_time = self.change().await?;
         let (main, mut standing) = (self.local.main(), self.standing());
         let tenure = witness::tenure(&main.state());
@@ -70,6 +75,8 @@ impl Failover {
                     self.tail(&main).await?;
                     tokio::time::sleep(POLL_EVERY).await;
                 }
+                // The freeze is fsynced before any report. Otherwise a restart would forget it, and
+                // the node could acknowledge entries beyond the log that it reported (I11).
                 self.promise(standing).await?;
                 tracing::warn!(epoch = freeze.epoch, seal = %freeze.id, "frozen for a promotion: stopping the main line on this node");
             }
@@ -161,11 +168,15 @@ impl Failover {
 
     #[crate::boxed]
     async fn unfreeze(&self, mut standing: EpochStanding, id: FreezeId) -> Result<(), Error> {
+        // The freeze id is void on disk before the line runs again. Otherwise a crash could bring
+        // it back, and an order that names it would be accepted for a log that has grown.
         standing.freeze = None;
         self.write_standing(&standing).await?;
         *self.cached_tail() = None;
         let main = self.local.main();
         let reference = main.reference();
+        // An accepted order or a conflict can still forbid this epoch, whatever became of the
+        // freeze.
         if standing.stops(reference.epoch) {
             tracing::warn!(seal = %id, "freeze released; the main line remains stopped");
         } else {
@@ -231,6 +242,8 @@ impl Failover {
         match &step {
             OrderStep::Repeat => {}
             OrderStep::Conflict(known) => {
+                // The node never accepts a second order here. It returns its own, so that the
+                // sender learns of the conflict too.
                 self.handle_conflict(known, order, has_begun).await?;
                 return Ok(OrderResponse::Conflict(known.clone()));
             }
@@ -250,9 +263,13 @@ impl Failover {
                     )?;
                 }
                 order::accept(&self.facts(), &mut standing, &order, &step, assessed_freeze)?;
+                // This fsync is the point of no return: the old line never runs here again, even
+                // after a crash. Any error above discards the changed copy of the standing.
                 self.promise(standing.clone()).await?;
             }
         }
+        // Stop the old line before responding, because the coordinator counts the response as a
+        // fence (I12). A repeated order must not stop the new line.
         if main.reference().epoch < epoch {
             main.stop().await;
         }
@@ -360,6 +377,7 @@ impl Failover {
             );
             return Ok(());
         }
+        // Store the conflict before stopping, so that a restart does not resume this line (I12).
         standing.conflicting = Some(other);
         self.promise(standing).await?;
         main.stop().await;

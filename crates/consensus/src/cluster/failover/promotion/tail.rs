@@ -101,6 +101,8 @@ impl Failover {
         if let Some(tail) = self.cached_tail().clone() {
             return Ok(tail);
         }
+        // The cache is valid only because a stopped line's log cannot grow. A release clears it,
+        // and so does the start of a new epoch.
         let tail = replay_line(main).await?;
         *self.cached_tail() = Some(tail.clone());
         Ok(tail)
@@ -250,15 +252,20 @@ fn replay_any(shared: &Shared) -> Result<ReplayedLog, Error> {
         .centres()
         .into_iter()
         .flat_map(|centres| centres.all());
+    // The entries below may or may not be committed. A grant proves something only if the witness
+    // and the tenure are the same in both cases, so any change rules a claim out.
     let mut claims: Vec<_> = centres
         .filter_map(|one| Some((one.name.clone(), witness_of(&state, &one.name)?)))
         .collect();
+    // Replay to the log's end: the primary may have acknowledged an entry before this node learnt
+    // that it was committed (I11).
     let mut next = applied.index.saturating_add(1);
     while next <= last.index {
         let upto = next.saturating_add(PAGE).min(last.index);
         let entries = shared.log().entries(next, upto)?;
         for entry in &entries {
             let at = raft::log_id(&entry.log_id);
+            // A skipped entry would give a state that no node ever had, so a hole fails the replay.
             if at.index != next {
                 return Err(missing(next));
             }

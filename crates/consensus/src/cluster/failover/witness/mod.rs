@@ -50,6 +50,8 @@ pub(crate) async fn poll(node: Node) {
         let Some(claim) = secondary::unused_claim(&node) else {
             continue;
         };
+        // An unused claim keeps the primary from degrading. The timers only decide when to try: a
+        // node that has accepted an order refuses to spend the claim, so an early attempt is safe.
         match idle {
             Some((sequence, since)) if sequence == claim.record.sequence => {
                 let is_orphan =
@@ -89,6 +91,7 @@ async fn contact(node: &Node, stored: &mut Option<Position>) -> Option<()> {
     let main = node.main();
     let state = main.state();
     let (settings, tenure) = (state.witness()?.settings(), witness::tenure(&state)?);
+    // A leader without a quorum serves nobody, so it must not hold off a takeover (I14).
     let operation = match has_quorum(&main).await && tenure.epoch == main.reference().epoch {
         true => Operation::Heartbeat,
         false => Operation::Read,
@@ -102,6 +105,8 @@ async fn contact(node: &Node, stored: &mut Option<Position>) -> Option<()> {
     let reply = node
         .witness()
         .call_at(settings, (&tenure.primary, &request), position, false);
+    // The witness may not have this position. Keep it on disk, so that a reinstatement can still
+    // tell whether a promotion lost a protected write.
     if !matches!(reply.await, Ok((_, None))) && position > *stored {
         protected::store(node.data(), tenure.epoch, at?)
             .await

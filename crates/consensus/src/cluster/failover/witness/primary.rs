@@ -34,9 +34,11 @@ pub(crate) async fn run(node: Node) {
 
 /// Returns the entry to propose. If the next step is a request to the witness, sends that instead.
 async fn next_command(node: &Node, main: &Line) -> Option<domain::Command> {
+    // One state supplies both the ledger and the replication status, as `next_step` requires.
     let state = main.state();
     let (witnessing, tenure) = (state.witness()?, witness::tenure(&state)?);
     let persisted = main.persisted_by_secondary()?;
+    // Until a new epoch's first entry is applied, the state still names the old primary's tenure.
     if tenure.epoch != main.reference().epoch {
         return None;
     }
@@ -52,6 +54,8 @@ async fn next_command(node: &Node, main: &Line) -> Option<domain::Command> {
     let is_needed = !main.group().has_no_voter_among(state.secondary_nodes());
     let due = *main.inner.due.borrow();
     let due = due.filter(|due| !(is_needed && *due == Degrade));
+    // `Settled` lets the grant go back, so it needs the `Settle` entry on the secondary's disks.
+    // Every write that was acknowledged while degraded precedes that entry.
     let secondary = match (is_degraded, due) {
         (true, Some(Recover)) => Replication::Following,
         (true, _) | (false, Some(Degrade)) => Replication::Unreachable,
@@ -65,6 +69,8 @@ async fn next_command(node: &Node, main: &Line) -> Option<domain::Command> {
         return (secondary == Replication::Following)
             .then_some(domain::Command::Protection(Recover));
     }
+    // Within a tenure, a logged grant stays in force until it is spent and cleared. So the primary
+    // can degrade under it again while the witness is unreachable.
     let signed = current.or_else(|| witnessing.last.clone())?;
     // The witness learns of an override through a new grant.
     let needs_grant = is_degraded || (witnessing.is_overridden && signed.record.grant.is_none());
@@ -104,6 +110,8 @@ async fn next_command(node: &Node, main: &Line) -> Option<domain::Command> {
         }
         RecordUse::Note | RecordUse::Settle => {}
     }
+    // A grant takes effect only through the log. `apply` checks it again there, and later leaders
+    // inherit it.
     let command = Command::Record(usage, signed);
     Some(domain::Command::Witness(Box::new(command)))
 }

@@ -23,6 +23,7 @@ pub(super) fn latest(main: &Line) -> Option<LogId> {
     if state.header().protection.degraded_since.is_some() || state.centres()?.switch.is_some() {
         return None;
     }
+    // The entry must be both committed and on the secondary's disks, so take the lower of the two.
     if applied.index <= persisted {
         return Some(applied);
     }

@@ -36,6 +36,8 @@ pub fn is_ready_to_promote(node: &Node) -> bool {
     let (Some(witnessing), Some(tenure)) = (state.witness(), tenure) else {
         return false;
     };
+    // The record of another tenure counts only if a switchover leads from it to this one, and the
+    // standing order allows a takeover during a switchover.
     let is_in_sync = |signed: SignedRecord| match signed.record.tenure.as_ref() == Some(&tenure) {
         true => signed.record.grant != Some(Grant::Degrade),
         false => witness::is_unattended(&state) && signed.record.is_in_sync(&tenure),
@@ -118,6 +120,8 @@ pub async fn should_coordinate(node: &Node) -> bool {
     });
     let mut ready: BTreeSet<NodeId> = join_all(polls).await.into_iter().flatten().collect();
     ready.insert(node.id());
+    // The lowest id goes first, to avoid competing claims. If two nodes claim all the same, the
+    // witness's compare-and-set lets only one succeed.
     ready.len() > members.len() / 2 && ready.first() == Some(&node.id())
 }
 
@@ -164,6 +168,7 @@ pub async fn claim(
 ) -> Result<SignedRecord, String> {
     let centre = node.centre().ok_or("this node is in no centre")?.name;
     let client = node.witness();
+    // Peers give a claim back early if no running node reports it as its own.
     let own = |signed: SignedRecord| {
         client
             .claimed
@@ -171,6 +176,8 @@ pub async fn claim(
         Ok(signed)
     };
     let unusable = |error| format!("the witness cannot be used: {error}");
+    // A claim is a compare-and-set, so read the current record first. If the primary gets its grant
+    // to degrade in between, the witness refuses the claim (I12).
     let read = client.request(settings, tenure, Operation::Read);
     let read = client.call(settings, (&centre, &read), false).await;
     let (signed, _) = read.map_err(unusable)?;
@@ -241,11 +248,14 @@ pub async fn give_back(node: &Node, claim: &SignedRecord) {
     let (Some(centre), state) = (node.centre(), node.main().state()) else {
         return;
     };
+    // Spend first, release second. Once the witness has the claim back, the primary may degrade, so
+    // by then too few nodes must be left to start a line under it (I12).
     let members = centre.nodes.iter();
     let calls = members.map(|member| node.failover_client().request_spend(member.id, claim));
     let spent = join_all(calls).await.into_iter().flatten().count();
     let request = witness::release_request(&claim.record, spent, centre.nodes.len());
     let settings = state.witness().map(|witness| witness.settings());
+    // Only the witness that gave the claim can take it back.
     let settings = settings.filter(|settings| settings.key == claim.witness);
     let mut is_released = false;
     if let (Some(settings), Some(request)) = (settings, request) {

@@ -51,6 +51,8 @@ impl Stored {
     /// Checks that the sender is a member, and adopts its roster if that is later.
     fn admit(&mut self, sender: Sender) -> Result<(), Refusal> {
         self.arbiter.record()?;
+        // Check against the stored roster first. Otherwise a removed node could admit itself with a
+        // roster of its own making.
         let mut both = self.roster.iter().zip(&sender.certificate);
         if both.any(|(roster, certificate)| !roster.admits(certificate)) {
             return Err(Refusal::NotMember);
@@ -114,6 +116,8 @@ impl Witness {
                 arbiter: Arbiter::default(),
                 roster: None,
             });
+            // The stored grants were given to one cluster under one key, and mean nothing for
+            // another.
             if (stored.cluster, stored.key) != (cluster, key) {
                 return Err(Error::Promotion(format!(
                     "{} belongs to witness {} of cluster {}; choose an empty data folder",
@@ -165,6 +169,8 @@ impl Witness {
         request: Request,
         dry_run: bool,
     ) -> Result<peer::DecideResponse, Error> {
+        // The lock is held across the write, so each request sees the previous one's durable
+        // result. The decision is made on a copy, which a dry run or a failed write discards.
         let mut stored = self.0.stored.lock().await;
         let mut next = stored.clone();
         let uptime_ms = u64::try_from(self.0.started.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -185,6 +191,9 @@ impl Witness {
                 .as_ref()
                 .is_ok_and(|at| at.elapsed() < REWRITE_EVERY);
             let is_changed = encoding::encode(&next.arbiter) != encoding::encode(&stored.arbiter);
+            // Fsync before responding: a grant that a crash made the witness forget could be
+            // followed by the opposite one (I12). A refusal can change the state too, by setting
+            // `went_back`.
             if is_changed || new_members.is_some() || !is_fresh {
                 let (file, written) = (self.0.file.clone(), next.clone());
                 #[cfg(feature = "simulation")]
@@ -210,6 +219,8 @@ impl Witness {
             }
             *stored = next;
         }
+        // Sign the stored record, never the copy, so that a dry run yields no usable grant. A
+        // witness that went back signs nothing.
         let signed = stored.arbiter.record().ok().map(&self.0.signer);
         let (record, refusal) = (
             signed.map(|signed| encoding::encode(&signed)),

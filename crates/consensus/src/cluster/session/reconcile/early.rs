@@ -67,6 +67,8 @@ pub async fn confirm_removal(
             false => Ok(true),
         }
     };
+    // The removal is in force on the branch whatever happens here. A failure or a timeout therefore
+    // only flags the response, and `round` sends the item later.
     let limit = Duration::from_millis(state.policy().degrade_after_ms);
     match tokio::time::timeout(limit, Box::pin(confirmed)).await {
         Ok(Ok(true)) => None,
@@ -153,6 +155,7 @@ async fn send(node: &Node, branch: &Line, made_before: UnixMs) -> Result<bool, E
             .audit()
             .audit_rows(&branch.reference(), from, PAGE)
             .await?;
+        // Never step over a missing record: it could be a removal.
         if rows.is_empty()
             || rows
                 .iter()
@@ -169,6 +172,8 @@ async fn send(node: &Node, branch: &Line, made_before: UnixMs) -> Result<bool, E
             .filter_map(|row| early::missing_item(&state, id, row))
             .collect();
         if let Some(first) = items.first() {
+            // The main line has every item before this one. The position passes it only after the
+            // commit below, so that a failure is retried from here (I13).
             sent.advance(branch, first.sequence);
             let can_record =
                 early::is_known(&state, plan) && node.monitor().reachable_primary_nodes().1;

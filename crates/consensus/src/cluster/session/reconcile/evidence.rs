@@ -99,6 +99,7 @@ impl EvidenceCollector {
             (self.monitor.statuses().watch(), self.copied().watch());
         let mut found: Option<GatheredEvidence> = None;
         loop {
+            // Mark before reading, so that a change during this round ends the wait below.
             status_changes.mark_unchanged();
             copied.mark_unchanged();
             let latest = match found.take() {
@@ -197,6 +198,7 @@ impl EvidenceCollector {
                 .is_err()
                 || (names_firms && item.needs_firm(&main))
         });
+        // These entries claim no coverage. Any gap stays open until the rollover's own entry.
         for command in removal::record_commands(&evidence.session, items, None) {
             self.local
                 .main()
@@ -283,6 +285,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     for voter in plans::voters(node, plan) {
         match copy(node, &branch, voter).await {
             Ok(evidence) => {
+                // Peers count this node once it reports the evidence, so the rows are copied first.
                 node.evidence().copied().record(evidence);
                 return Ok(());
             }
@@ -433,6 +436,8 @@ fn has_copied(collector: &EvidenceCollector, reporter: NodeId, evidence: &Eviden
     }
     let report = collector.monitor.report(reporter);
     let mut copied = report.into_iter().flat_map(|status| status.copied);
+    // The chain's head identifies the whole trail. The session's id alone could be another
+    // branch's.
     copied.any(|trail| {
         trail.session == evidence.session.as_str()
             && trail.sequence == evidence.audit.sequence

@@ -26,6 +26,8 @@ pub(super) async fn follow(node: &Node) {
         };
         let main = node.main();
         let (state, pair) = (main.state(), Some((main.reference(), branch.reference())));
+        // The progress belongs to one pair of lines. Starting again is safe, because stored items
+        // are skipped.
         if lines != pair {
             (copied, lines, next) = (None, pair, None);
         }
@@ -35,6 +37,7 @@ pub(super) async fn follow(node: &Node) {
         if copied != current {
             let commands = mirror::commands(&state, &branch.state());
             match Box::pin(propose(node, &branch, commands)).await {
+                // Only a success counts as progress, so that a failed copy is retried.
                 Ok(()) => copied = current,
                 Err(error) => result = Err(error),
             }
@@ -55,6 +58,8 @@ async fn hold_removals(
     next: &mut Option<u64>,
 ) -> Result<(), Error> {
     let state = main.state();
+    // Read only up to this state's audit head: `follower.item` compares each record with this
+    // state.
     let end = state.header().audit.sequence;
     let follower = MainLineFollower::new(&state, &branch.state());
     let Some(follower) = follower.filter(|_| *next != Some(end)) else {
@@ -85,6 +90,7 @@ async fn hold_removals(
             "audit record {missing} of the main line is missing here, and will be fetched"
         )));
     }
+    // Close the branch's gap only now, when every record up to `end` has been read and held (I13).
     let closing = follower.commands(&state, &branch.state(), Vec::new(), true);
     propose(node, branch, closing).await?;
     *next = Some(end);
@@ -100,6 +106,8 @@ async fn first_record(
 ) -> Result<u64, Error> {
     let (line, start) = (main.reference(), main.initial_audit_head().sequence);
     let own = main.state().header().audit.sequence;
+    // An unplanned genesis may end in entries that the main line overwrote, so equal sequence
+    // numbers need not be equal records. Walk back to one that the genesis certainly has.
     let mut from = branch.initial_audit_head().sequence.min(own);
     while from > start {
         let before = node.audit().audit_rows(&line, from - 1, 1).await?;

@@ -34,6 +34,7 @@ pub(super) async fn renew(node: &Node, grantor: Grantor) -> Result<(), Error> {
     if branch.leader().is_none() || !branch.clock_is_ok() || node.is_disk_hung() {
         return Ok(());
     }
+    // A quorum must confirm the branch's leader. A minority serves nobody, and must not renew.
     branch.read_index().await?;
     let request = Box::pin(request(node, &branch, grantor));
     branch.lease().renew(request).await
@@ -44,6 +45,7 @@ async fn request(node: &Node, branch: &Line, grantor: Grantor) -> Result<(), Err
     let refused = |why: &str| Error::LeaseRefused(format!("cannot renew the lease: {why}"));
     let plan = lease::of_branch(&own, &branch.reference().line);
     let plan = plan.ok_or_else(|| refused("the branch has none"))?;
+    // A committed release is final, so the local copy is enough for it, however old that is.
     if lease::standing(&main.state(), plan) == Standing::Released {
         return Ok(());
     }
@@ -55,6 +57,8 @@ async fn request(node: &Node, branch: &Line, grantor: Grantor) -> Result<(), Err
                 .call_for_lease(&state, plan, Operation::Renew);
             call.await.map(drop).map_err(|why| refused(&why))
         }
+        // This read must be linearizable. A stale state could lack the entry that ended the lease,
+        // and renew it after the primary has begun its wait.
         Grantor::Primary => match lease::standing(&*main.read_state().await?, plan) {
             Standing::Renewable | Standing::Released => Ok(()),
             Standing::Refused => Err(refused("the primary has ended it")),
@@ -74,6 +78,7 @@ pub(super) async fn end(node: &Node) -> Result<(), Error> {
     if lease.is_ended {
         // Every lease was requested before that entry was committed, and so before this wait.
         tokio::time::sleep(Duration::from_millis(BRANCH_WAIT_MS)).await;
+        // The session may have been rolled over or abandoned during the wait.
         if main.state().header().paused_for.as_ref() != Some(&session) {
             return Ok(());
         }
@@ -103,6 +108,8 @@ pub(super) async fn end(node: &Node) -> Result<(), Error> {
     let granted_by =
         granted_by.map_err(|why| Error::LeaseRefused(format!("cannot end the lease: {why}")))?;
     tracing::warn!(%session, "the branch is silent; ending its lease, so that the primary can resume");
+    // The witness has durably stopped renewing. This entry stops the primary's own renewals, and
+    // only then does the wait for the last lease begin.
     let command = Command::EndLease {
         session,
         granted_by,
@@ -124,6 +131,7 @@ fn is_silent(node: &Node, main: &State, plan: &Plan, now: UnixMs) -> bool {
     };
     let mut ages: Vec<Duration> = main.secondary_nodes().filter_map(age).collect();
     ages.sort_unstable();
+    // A majority of the secondary has renewed within this age. `None`: no majority reports a lease.
     match ages.get(main.secondary_nodes().count() / 2) {
         Some(age) => *age >= Duration::from_millis(BRANCH_SILENCE_MS),
         // A large genesis takes a while to store and verify.

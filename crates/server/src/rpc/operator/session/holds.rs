@@ -116,6 +116,8 @@ pub(super) async fn waive(
     let approval_request = approval_request(edge, &call)?;
     check_display_text("reason", &body.reason)?;
     let state = edge.node().main().state();
+    // The count, the digest and the gap are the caller's, and not taken from the state. `apply`
+    // rejects the waiver if they no longer match what the selection finds.
     let waiver = Box::new(Waiver {
         history: read_session(&body.session)?,
         selection: read_selection(&state, &body.selection.clone().unwrap_or_default())?,
@@ -190,6 +192,7 @@ pub(super) async fn answer(
         held.retain(|item| record.held.contains(&item.sequence));
         repeat_by_commands(edge, &call, evidence, &held).await?;
     }
+    // Only the last command carries the request id, so that a retry after a crash does the rest.
     let last = valid.len().saturating_sub(1);
     for (index, command) in valid.into_iter().enumerate() {
         edge.propose(&call, &line, (index == last).then_some(key), command)
@@ -242,6 +245,7 @@ pub(super) async fn repeat_for_rollover(
         return Ok(());
     }
     let numbers = items.iter().map(|item| item.sequence).collect();
+    // A repeat works on stored items, so record them first. Both steps skip what is already done.
     let mut commands = removal::record_commands(&evidence.session, items, None);
     commands.push(repeat_command(&evidence.session, numbers));
     propose_unless_done(edge, call, commands).await
@@ -274,6 +278,8 @@ async fn propose_unless_done(
     commands: Vec<domain::Command>,
 ) -> Result<(), Refusal> {
     for command in commands {
+        // These rejections mean that nothing is left to remove. If something is, the entry that
+        // records the answer is rejected, or keeps that access blocked.
         match edge.propose(call, &edge.node().main(), None, command).await {
             Ok(_)
             | Err(Refusal::Rejected {

@@ -152,6 +152,7 @@ pub(super) async fn validate_before_repeating(
     command: domain::Command,
 ) -> Result<(), Refusal> {
     let state = line.read_state().await?;
+    // `NotRepeated` is expected here, because the repeats have not been proposed yet.
     match edge.validate(call, (line, state), Some(key), command) {
         Ok(_)
         | Err(Refusal::Rejected {
@@ -207,6 +208,7 @@ pub(super) async fn roll_over(
     let replies = read_answers(&body.answers, call.reason.as_deref())?;
     check_display_text("accept_gap", &body.accept_gap)?;
     let (line, state) = edge.router().read_latest(&call).await?;
+    // A repeated rollover succeeds without collecting anything: the branch may be deleted (I8).
     if state.plan(&session).is_some_and(is_finalised) {
         return rolled_over(edge, &session, true).await;
     }
@@ -264,6 +266,8 @@ async fn commit(
     // The unlisted items are not on hold yet, so validate without them.
     let (trial, command) = (command(0), command(evidence.unlisted));
     validate_before_repeating(edge, call, line, key, trial).await?;
+    // The audit records are all that outlives the branch. Unless the operator has accepted a gap,
+    // both centres must have them before the rollover lets it be deleted.
     if gap.is_some_and(|gap| gap.is_empty()) {
         return Err(Refusal::NoEvidence {
             why: missing_at(edge, &gathered.durable_at),
@@ -273,9 +277,12 @@ async fn commit(
         edge.reads().record_dry_run(call, state)?;
         return Ok(());
     }
+    // The first change. Holds and repeats only remove access, so they precede the entry that lifts
+    // the pause (I13). After a crash in between, they stand, and a retry skips what is done.
     let held = edge.node().evidence().hold_unlisted(&evidence).await;
     held.map_err(|error| not_gathered(&error))?;
     Box::pin(holds::repeat_for_rollover(edge, call, &evidence, replies)).await?;
+    // Only this entry carries the request id, so that a retry is not taken as done before it is.
     edge.propose(call, line, Some(key), command).await?;
     Ok(())
 }
