@@ -1,7 +1,6 @@
 """A cluster with a witness and a portal in the namespaces of `scripts/netns`, and its clients."""
 
 import asyncio
-import hmac
 import itertools
 import json
 import os
@@ -16,12 +15,12 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 import grpc
-from identity_bench import provider
 from identity_bench.load import Load, Login, expect
 from identity_bench.processes import BenchError
 from identity_bench.tidemark import Tidemark
 from identity_bench.web import ORIGIN, Connection, Response
 from shadow_load import User, channels, reason
+from totp import code_step, one_time_code
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "tests/front_ends"))
 
@@ -74,8 +73,7 @@ class PromptPerson(Person):
         # The code must not be two steps old when it arrives.
         if (left := -time.time() % TOTP_STEP_SECONDS) < 2:
             time.sleep(left + 0.01)
-        digest = hmac.digest(self.seed, (provider.code_step() - 1).to_bytes(8), "sha1")
-        return f"{(int.from_bytes(digest[digest[-1] & 15 :][:4]) & 0x7FFFFFFF) % 10**6:06}"
+        return one_time_code(self.seed, code_step() - 1)
 
 
 class Site(Tidemark):

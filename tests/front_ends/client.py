@@ -13,7 +13,6 @@ certificate and key of the front end and of the back end. Fields are separated b
 
 import base64
 import hashlib
-import hmac
 import secrets
 import select
 import subprocess
@@ -26,11 +25,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import grpc
+from totp import CODE_STEP_SECONDS, one_time_code
 
 OPTION = "ccms-otp-online"
 SCOPE = "online-functions"
 PASSWORD = "lanterns on the breakwater"
-STEP_SECONDS = 30
 LOGIN_LIFETIME_SECONDS = 300
 # The pause before each call, which lets an event fall between two calls of one login.
 PAUSE_SECONDS = 0.08
@@ -58,8 +57,7 @@ class Person:
     rested_at: float = 0.0
 
     def code(self, unix_seconds: int) -> str:
-        digest = hmac.digest(self.seed, (unix_seconds // STEP_SECONDS).to_bytes(8), "sha1")
-        return f"{(int.from_bytes(digest[digest[-1] & 15 :][:4]) & 0x7FFFFFFF) % 1_000_000:06}"
+        return one_time_code(self.seed, unix_seconds // CODE_STEP_SECONDS)
 
 
 class People:
@@ -89,7 +87,7 @@ class People:
         return person
 
     def give_back(self, person: Person) -> None:
-        person.rested_at = time.monotonic() + STEP_SECONDS + 1
+        person.rested_at = time.monotonic() + CODE_STEP_SECONDS + 1
         self._waiting.append(person)
 
 

@@ -3,7 +3,6 @@
 import asyncio
 import base64
 import hashlib
-import hmac
 import os
 import re
 import shutil
@@ -23,13 +22,14 @@ import grpc
 from pool import Node, Pool, new_request_id
 from tidemark.account.v1 import account_pb2 as account
 from tidemark.auth.v1 import auth_service_pb2 as auth
+from totp import CODE_STEP_SECONDS, code_step, decode_seed, one_time_code
 
 ALWAYS_OPEN = ("--always-open",)
 OPTION = "ccms-otp-online"
 PASSWORD = "lanterns on the breakwater"
 CARD_PASSWORD = "buoys along the fairway"
 SET_UP_CONCURRENCY = 2 * (os.cpu_count() or 1)
-TOTP_STEP_SECONDS = 30
+TOTP_STEP_SECONDS = CODE_STEP_SECONDS
 WAIT_SECONDS = 60
 
 
@@ -54,10 +54,7 @@ class Person:
         return f"{self.user_id.lower()}@harbour.example"
 
     def app_code(self) -> str:
-        step = int(time.time()) // TOTP_STEP_SECONDS
-        digest = hmac.digest(self.seed, step.to_bytes(8, "big"), "sha1")
-        number = int.from_bytes(digest[digest[-1] & 15 :][:4], "big") & 0x7FFFFFFF
-        return f"{number % 1_000_000:06}"
+        return one_time_code(self.seed, code_step())
 
 
 class Cluster:
@@ -207,7 +204,7 @@ class Cluster:
         )
         begun = await pool.call(lambda stub: stub.BeginInitiation, begin, at_most_once=True)
         secret = begun.authenticator.secret_base32
-        person.seed = base64.b32decode(secret + "=" * (-len(secret) % 8))
+        person.seed = decode_seed(secret)
         confirm = auth.ConfirmInitiationRequest(
             request_id=new_request_id(),
             initiation_id=begun.initiation_id,

@@ -12,15 +12,7 @@ from claims.site import Site
 from identity_bench.assertions import SigningKey
 from identity_bench.machine_set_up import Administrator
 from identity_bench.processes import run
-from identity_bench.provider import (
-    CLIENT_ID,
-    CODE_STEP_SECONDS,
-    PASSWORD,
-    REDIRECT_URI,
-    Person,
-    code_step,
-    one_time_code,
-)
+from identity_bench.provider import CLIENT_ID, PASSWORD, REDIRECT_URI, Person
 from identity_bench.web import FORM, Response
 from pool import new_request_id
 from tidemark.admin.v1 import change_request_service_pb2 as changes
@@ -29,6 +21,7 @@ from tidemark.admin.v1.account_service_pb2_grpc import AccountServiceStub
 from tidemark.admin.v1.change_request_service_pb2_grpc import ChangeRequestServiceStub
 from tidemark.auth.v1 import auth_service_pb2 as auth
 from tidemark.auth.v1.auth_service_pb2_grpc import AuthServiceStub
+from totp import CODE_STEP_SECONDS, code_step, one_time_code
 from year.balancer import DEPLOY
 from year.installation import imported_hash
 from year.machines import BACK, FRONT, MEMBERS, NODES, PEER

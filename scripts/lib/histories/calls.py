@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, cast
 
 import grpc
-from identity_bench.provider import CODE_STEP_SECONDS, PASSWORD, one_time_code
+from identity_bench.provider import PASSWORD
 from pool import CallError
 from tidemark.account.v1.account_pb2 import ACCOUNT_STATUS_SUSPENDED
 from tidemark.admin.v1 import account_service_pb2 as admin
@@ -17,6 +17,7 @@ from tidemark.auth.v1.auth_service_pb2_grpc import AuthServiceStub
 from tidemark.line.v1 import line_pb2
 from tidemark.token.v1 import token_service_pb2 as tokens
 from tidemark.token.v1.token_service_pb2_grpc import TokenServiceStub
+from totp import CODE_STEP_SECONDS, one_time_code
 from year.cli import ANY, DEGRADED, DONE, Result
 from year.machines import NODES
 

@@ -12,8 +12,10 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
+from totp import CODE_STEP_SECONDS, code_step
+
 from .processes import BenchError
-from .provider import CLIENT_ID, CODE_STEP_SECONDS, PASSWORD, REDIRECT_URI, Person, Provider, code_step
+from .provider import CLIENT_ID, PASSWORD, REDIRECT_URI, Person, Provider
 from .web import FORM, Answers, Browser, Connection, Response
 
 CLIENTS = 16

@@ -21,10 +21,11 @@ from tidemark.admin.v1.account_service_pb2_grpc import AccountServiceStub
 from tidemark.admin.v1.change_request_service_pb2_grpc import ChangeRequestServiceStub
 from tidemark.auth.v1 import auth_service_pb2 as auth
 from tidemark.auth.v1.auth_service_pb2_grpc import AuthServiceStub
+from totp import CODE_STEP_SECONDS, one_time_code
 from year.rpc import OPTIONS, call
 
 from .processes import run
-from .provider import CODE_STEP_SECONDS, PASSWORD, one_time_code
+from .provider import PASSWORD
 
 APPROVALS_AT_ONCE = 4
 

@@ -1,11 +1,12 @@
 """The parts that both providers share: people, the client's settings and the servers' life cycle."""
 
-import hmac
 import time
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+from totp import code_step, one_time_code
 
 from .processes import Servers
 from .web import Connection
@@ -13,17 +14,6 @@ from .web import Connection
 CLIENT_ID = "bench"
 REDIRECT_URI = "https://app.bench.example/callback"
 PASSWORD = "lanterns on the breakwater"
-CODE_STEP_SECONDS = 30
-
-
-def code_step() -> int:
-    return int(time.time()) // CODE_STEP_SECONDS
-
-
-def one_time_code(seed: bytes, step: int) -> str:
-    """Returns an app's code (RFC 6238)."""
-    digest = hmac.digest(seed, step.to_bytes(8), "sha1")
-    return f"{(int.from_bytes(digest[digest[-1] & 15 :][:4]) & 0x7FFFFFFF) % 10**6:06}"
 
 
 @dataclass

@@ -10,6 +10,8 @@ import time
 from functools import partial
 from pathlib import Path
 
+from totp import decode_seed
+
 from .processes import BenchError, run
 from .provider import CLIENT_ID, PASSWORD, REDIRECT_URI, Person, Provider
 from .web import ORIGIN, Answers, Browser, Connection, Response
@@ -106,7 +108,7 @@ class Tidemark(Provider):
 
         def read_seed(page: Response) -> None:
             if found := re.search(r"otpauth://[^\"]*secret=([A-Z2-7]+)", page.text):
-                person.seed = base64.b32decode(found[1] + "=" * (-len(found[1]) % 8))
+                person.seed = decode_seed(found[1])
 
         answers: Answers = {
             "user_id": person.user_id,

@@ -1,12 +1,9 @@
 """The calls with which people log in and manage their own credentials."""
 
-import base64
-import hmac
 import secrets
 import zlib
 from typing import TypedDict
 
-from identity_bench.provider import CODE_STEP_SECONDS
 from pool import CallError
 from tidemark.account.v1 import account_pb2 as account
 from tidemark.auth.v1 import auth_service_pb2 as auth
@@ -15,6 +12,7 @@ from tidemark.auth.v1.auth_service_pb2_grpc import AuthServiceStub
 from tidemark.auth.v1.authenticator_service_pb2_grpc import AuthenticatorServiceStub
 from tidemark.token.v1 import token_service_pb2 as tokens
 from tidemark.token.v1.token_service_pb2_grpc import TokenServiceStub
+from totp import CODE_STEP_SECONDS, decode_seed, one_time_code
 
 from .clock import Clock
 from .outage import OutageMeter
@@ -60,8 +58,7 @@ class FrontEnd:
         """Returns an unused code. The clock skips the wait for it."""
         self.clock.advance((self.used_steps.get(person.user_id, 0) + 1) * CODE_STEP_SECONDS)
         step = self.used_steps[person.user_id] = int(self.clock.now()) // CODE_STEP_SECONDS
-        digest = hmac.digest(seed or person.seed, step.to_bytes(8), "sha1")
-        return f"{(int.from_bytes(digest[digest[-1] & 15 :][:4]) & 0x7FFFFFFF) % 10**6:06}"
+        return one_time_code(seed or person.seed, step)
 
     def log_in(self, person: Person, attempts: int = LOGIN_ATTEMPTS) -> str:
         option, code = "dms-otp-security" if person.is_admin else "ccms-otp-online", self.code(person)
@@ -107,8 +104,7 @@ class FrontEnd:
         if kept_password:
             begin.current_password = kept_password
         begun = call(self.stub.BeginInitiation, begin)
-        secret = begun.authenticator.secret_base32
-        seed = base64.b32decode(secret + "=" * (-len(secret) % 8))
+        seed = decode_seed(begun.authenticator.secret_base32)
         confirm = auth.ConfirmInitiationRequest(
             **self.header(person),
             initiation_id=begun.initiation_id,
