@@ -161,9 +161,7 @@ class Site(Tidemark):
 
     def stop(self) -> None:
         self.kill("witness", *SECONDARY, *PRIMARY)
-        for process, _, _ in self.servers.running:
-            process.kill()
-        self.servers.stop()
+        self.servers.close()
 
 
 class Application(Load):

@@ -7,7 +7,6 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 import sys
 import tempfile
 import threading
@@ -19,6 +18,7 @@ from functools import partial
 from pathlib import Path
 
 import grpc
+from local_cluster import LocalCluster, serve_arguments
 from pool import Node, Pool, new_request_id
 from tidemark.account.v1 import account_pb2 as account
 from tidemark.auth.v1 import auth_service_pb2 as auth
@@ -57,31 +57,28 @@ class Person:
         return one_time_code(self.seed, code_step())
 
 
-class Cluster:
+class Cluster(LocalCluster):
     """Runs TIDEMARK_BIN. The nodes' ports start at TIDEMARK_PORT plus `port_offset`."""
 
     def __init__(self, folder: Path, port_offset: int = 0):
-        self.folder = folder
+        binary = os.environ["TIDEMARK_BIN"]
+        super().__init__(folder, os.path.abspath(shutil.which(binary) or binary))
         self.port_offset = port_offset
         self.ca = folder / "cluster/ca/peer.pem"
         self.cert = folder / "cluster/front-ends/web-1.pem"
         self.key = folder / "cluster/front-ends/web-1.key"
         self.profile = folder / "cluster/profile.toml"
         self.addresses: dict[str, str] = {}
-        binary = os.environ["TIDEMARK_BIN"]
-        self.binary = os.path.abspath(shutil.which(binary) or binary)
-        self._processes: list[subprocess.Popen[bytes]] = []
         self._mail_lock = threading.Lock()
         self._codes: dict[str, str] = {}
 
-    def start(self, calendar: Iterable[str] = ALWAYS_OPEN) -> None:
+    def create(self, calendar: Iterable[str] = ALWAYS_OPEN) -> None:
         # A loopback address per process lets several checkouts run at once.
         host = f"127.79.{os.getpid() // 250 % 250}.{os.getpid() % 250 + 1}"
         port = str(int(os.environ.get("TIDEMARK_PORT", "7510")) + self.port_offset)
         self.run("init", "--dir=cluster", "--nodes=1", *calendar, "--host", host, "--port", port)
         for node, centre in enumerate(("east", "west"), start=1):
-            config = f"cluster/nodes/{node}/node.toml"
-            self.addresses[centre] = self.spawn(centre, r"front ([\d.:]+)", "serve", "--config", config)
+            self.addresses[centre] = self.spawn(centre, r"front ([\d.:]+)", *serve_arguments(str(node)))
         for node in (1, 2):
             wait_for(f"healthy status at node {node}", partial(self.is_healthy, node))
 
@@ -92,33 +89,16 @@ class Cluster:
             return False
         return True
 
-    def stop(self) -> None:
-        for process in self._processes:
-            process.kill()
-            process.wait()
-
     def run(self, *args: str) -> str:
         """Runs a command as an operator, and returns its stdout."""
-        done = subprocess.run(
-            [self.binary, *args],
-            cwd=self.folder,
-            env={**os.environ, "TIDEMARK_PROFILE": str(self.profile)},
-            capture_output=True,
-            text=True,
-            timeout=WAIT_SECONDS,
-            check=False,
-        )
+        done = self.execute(*args, timeout=WAIT_SECONDS)
         if done.returncode != 0:
             raise RuntimeError(f"tidemark {' '.join(args)} failed:\n{done.stdout}{done.stderr}")
         return done.stdout
 
     def spawn(self, name: str, ready: str, *args: str) -> str:
         """Starts a server, and returns the address that the pattern `ready` finds in its log."""
-        log = self.folder / f"{name}.log"
-        with log.open("wb") as output:
-            command = [self.binary, *args]
-            process = subprocess.Popen(command, cwd=self.folder, stdout=output, stderr=output)
-        self._processes.append(process)
+        log, process = self.log(name), self.launch(name, self.binary, *args)
 
         def address() -> re.Match[str] | None:
             if process.poll() is not None:
@@ -222,11 +202,11 @@ def running_cluster(port_offset: int = 0, calendar: Iterable[str] = ALWAYS_OPEN)
     try:
         # Without a handler, SIGTERM would leave the servers running.
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-        cluster.start(calendar)
+        cluster.create(calendar)
         yield cluster
     except BaseException:
         print(f"the logs are in {cluster.folder}", file=sys.stderr)
         raise
     finally:
-        cluster.stop()
+        cluster.close()
     shutil.rmtree(cluster.folder)

@@ -16,16 +16,18 @@ import tempfile
 import threading
 import time
 from collections import defaultdict
-from contextlib import ExitStack, suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
 from client import SCOPE, driver_commands
+from local_cluster import LocalCluster
 from names.network import DOMAIN, Names
 
 SERVICE_CONFIG = Path(__file__).resolve().parents[2] / "proto/service-config.json"
 SERVER_NAME = f"balancer.{DOMAIN}"
 NODES = [f"10.9.1.{number}" for number in range(1, 7)]
+NODE_NAMES = [str(number) for number in range(1, 7)]
 WITNESS, CLIENTS = "10.9.3.1", "10.9.4.1"
 # Each route's addresses before and after the outage. The clients of `late` start during it.
 ROUTES = {
@@ -86,42 +88,28 @@ class Checker(threading.Thread):
         return max(after - before for before, after in zip(times, times[1:], strict=False))
 
 
-class Site(ExitStack):
+class Site(LocalCluster):
     """Six nodes, an automatic witness, HAProxy, and the clients."""
 
     def __init__(self, folder: Path, names: Names) -> None:
-        super().__init__()
-        self.folder, self.names = folder, names
-        self.nodes: list[subprocess.Popen[str]] = []
-        self.balancer: subprocess.Popen[str] | None = None
+        super().__init__(folder, os.environ["TIDEMARK_BIN"])
+        self.names = names
         self.run(
             f"init --dir=cluster --always-open --host={','.join(NODES)} --port=7443 --health "
             f"--server-name={SERVER_NAME} --witness=automatic --witness-address={WITNESS}:7446"
         )
 
     def run(self, command: str, check: bool = True) -> str:
-        environment = {**os.environ, "TIDEMARK_PROFILE": "cluster/profile.toml"}
-        words = [os.environ["TIDEMARK_BIN"], *command.split()]
-        done = subprocess.run(words, cwd=self.folder, env=environment, capture_output=True, timeout=120)
+        done = self.execute(*command.split(), timeout=120)
         assert done.returncode == 0 or not check, f"{command}: {done}"
-        return done.stdout.decode()
+        return done.stdout
 
-    def launch(self, *command: str) -> subprocess.Popen[str]:
-        with (self.folder / "log").open("a") as log:
-            pipe = subprocess.PIPE
-            process = subprocess.Popen(
-                command, cwd=self.folder, stdin=pipe, stdout=pipe, stderr=log, text=True
-            )
-        self.callback(process.wait)
-        self.callback(process.kill)
-        return process
+    def log(self, name: str) -> Path:
+        return self.folder / "log"
 
     def start_nodes(self) -> None:
         set_reachable(NODES, True)
-        binary = os.environ["TIDEMARK_BIN"]
-        self.nodes = [
-            self.launch(binary, "serve", f"--config=cluster/nodes/{n}/node.toml") for n in range(1, 7)
-        ]
+        self.start(*NODE_NAMES)
         deadline = time.monotonic() + WAIT_SECONDS
         while not self.serving_nodes():
             assert time.monotonic() < deadline, (self.folder / "log").read_text()[-3000:]
@@ -151,18 +139,16 @@ class Site(ExitStack):
                 case _:
                     lines.append(line)
         (self.folder / "haproxy.cfg").write_text("\n".join(lines) + "\n")
-        self.balancer = self.launch("haproxy", "-db", "-n", "200", "-f", "haproxy.cfg")
+        self.launch("balancer", "haproxy", "-db", "-n", "200", "-f", "haproxy.cfg")
         self.names.records = {name: route for name, route in addresses.items() if route}
 
     def cut_power(self) -> None:
-        assert self.balancer
         self.names.records = {}
         set_reachable([address for before, _ in ROUTES.values() for address in before], False)
-        for process in (self.balancer, *self.nodes):
-            process.kill()
+        self.power_off("balancer", *NODE_NAMES)
 
     def start_checkers(self, built: Path, *routes: str) -> dict[tuple[str, str], Checker]:
-        checkers = {}
+        checkers, pipes = {}, {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
         for route in routes:
             arguments = [SERVER_NAME, str(SERVICE_CONFIG), "cluster/ca/peer.pem"]
             for port, caller in ((7443, "front-ends/web-1"), (7444, "back-ends/ccms-1")):
@@ -173,12 +159,13 @@ class Site(ExitStack):
                 ]
             for language, command in driver_commands(built).items():
                 if (language, route) != ("TypeScript", "direct"):
-                    checkers[language, route] = Checker(self.launch(*command, *arguments))
+                    driver = self.launch(f"{language} {route}", *command, *arguments, **pipes)
+                    checkers[language, route] = Checker(driver)
         return checkers
 
 
 def measure(site: Site, built: Path) -> dict[tuple[str, str, str], float]:
-    site.launch(os.environ["TIDEMARK_BIN"], "witness", "serve", "--config=cluster/witness/witness.toml")
+    site.start("witness")
     site.start_nodes()
     site.start_gateway(is_after_outage=False)
     checkers = site.start_checkers(built, "balancer", "direct", "moved")
@@ -205,10 +192,9 @@ def measure(site: Site, built: Path) -> dict[tuple[str, str, str], float]:
         client: checker for client, checker in checkers.items() if client[1] in ("balancer", "direct")
     }
     failures = {client: checker.failures for client, checker in checkers.items()}
-    primary = site.nodes[:3] if site.serving_nodes()[0] < 3 else site.nodes[3:]
+    primary = NODE_NAMES[:3] if site.serving_nodes()[0] < 3 else NODE_NAMES[3:]
     frozen = time.monotonic()
-    for node in primary:
-        node.send_signal(signal.SIGSTOP)
+    site.send(signal.SIGSTOP, *primary)
     time.sleep(40)
     for client, checker in checkers.items():
         if checker.failures > failures[client]:
@@ -230,7 +216,7 @@ def main() -> int:
         ip(f"route add 10.9.0.0/16 dev void src {CLIENTS}")
         for run in range(int(sys.argv[2])):
             (folder := Path(scratch, str(run))).mkdir()
-            with Site(folder, names) as site:
+            with closing(Site(folder, names)) as site:
                 for key, seconds in measure(site, Path(sys.argv[1])).items():
                     results[key].append(seconds)
                     print(f"run {run + 1}:", *key, f"{seconds:.1f} s", file=sys.stderr)

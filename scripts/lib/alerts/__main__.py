@@ -58,7 +58,7 @@ def main(arguments: list[str]) -> None:
             print(f"The end of {log.name}:", *log.read_text().splitlines()[-8:], sep="\n  ", file=sys.stderr)
         raise
     finally:
-        site.stop(*site.processes)
+        site.close()
 
 
 if __name__ == "__main__":

@@ -52,7 +52,7 @@ def has_finding(site: Site, code: str) -> bool:
 def lost_portal(site: Site, prometheus: Prometheus) -> None:
     """First the portal stops. Then it runs, but reaches no node."""
     for names in (("portal",), ("2", "1")):
-        site.stop(*names)
+        site.power_off(*names)
         prometheus.fires("PortalNotReady", "PortalDown")
         site.start(*names)
         prometheus.clears("PortalNotReady", "PortalDown")
@@ -92,9 +92,9 @@ def vanished_targets(_site: Site, prometheus: Prometheus) -> None:
 
 @case("NoLeader", "ClusterDown")
 def lost_machines(site: Site, prometheus: Prometheus) -> None:
-    site.stop("witness", "1")
+    site.power_off("witness", "1")
     prometheus.fires("NoLeader")
-    site.stop("2")
+    site.power_off("2")
     prometheus.fires("ClusterDown")
     site.start(*MEMBERS)
     prometheus.clears("NoLeader", "ClusterDown")
@@ -105,7 +105,7 @@ def lost_secondary(site: Site, prometheus: Prometheus) -> None:
     alerts = ("NodeDown", "ReplicationDegraded", "AutomaticPromotionOff")
     # No other alert has this finding's code.
     lost_centre = 'code="CENTRE_UNREACHABLE"'
-    site.stop("2")
+    site.power_off("2")
     # The data is unprotected before any write has degraded replication.
     prometheus.fires("ReplicationDegraded")
     write(site)
@@ -118,9 +118,9 @@ def lost_secondary(site: Site, prometheus: Prometheus) -> None:
 
 @case("WitnessUnusable", "ServiceDown", "NodeNotReady", "WitnessOverridden")
 def lost_witness_and_secondary(site: Site, prometheus: Prometheus) -> None:
-    site.stop("witness")
+    site.power_off("witness")
     prometheus.fires("WitnessUnusable")
-    site.stop("2")
+    site.power_off("2")
     prometheus.fires("ServiceDown", "NodeNotReady")
     for operator in ("alice", "bob"):
         site.attempt(f"witness override --accept-split-brain --reason=test --node=1 --as={operator}")
@@ -251,7 +251,7 @@ def blocked_rollover(site: Site, prometheus: Prometheus) -> None:
     site.restart_at(opens - int(time.time()))
     site.await_ready(*NODES)
     site.cli("session open test --confirm=test --reason=test")
-    until("the branch to serve", lambda: "Yes, at west" in site.attempt("status --node=1").decode())
+    until("the branch to serve", lambda: "Yes, at west" in site.attempt("status --node=1"))
     site.cli("session close test --confirm=test --reason=test")
     # The rollover is due an hour before the session's planned end, and needs the secondary.
     site.stop_and_set_clocks(site.ahead_s + 3 * HOUR + 600)
@@ -313,7 +313,7 @@ def corrected_clocks(site: Site, prometheus: Prometheus) -> None:
 
 @case("PromotedAutomatically")
 def lost_primary(site: Site, prometheus: Prometheus) -> None:
-    site.stop("1")
+    site.power_off("1")
     prometheus.fires("PromotedAutomatically")
     site.start("1")
     # The old primary is back and outdated. It must not keep an alert about the cluster on.

@@ -2,16 +2,14 @@
 
 import os
 import signal
-import subprocess
 import threading
-import time
 from collections.abc import Callable
-from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
-from identity_bench.processes import BenchError, kill, run, spawn
+import local_cluster
+from identity_bench.processes import BenchError, run
 from identity_bench.web import ORIGIN
 
 from . import balancer
@@ -29,17 +27,7 @@ KEY_HOOK = '#!/bin/sh\n[ ! -e "$0.broken" ] && tr A-Za-z a-zA-Z\n'
 
 def until(goal: str, check: Callable[[], object]) -> None:
     """Repeats a check until it returns a true value."""
-    deadline = time.monotonic() + WAIT_S
-    while True:
-        cause = ""
-        try:
-            if check():
-                return
-        except (BenchError, OSError) as error:
-            cause = f": {error}"
-        if time.monotonic() > deadline:
-            raise BenchError(f"waited {WAIT_S} s for {goal}{cause}")
-        time.sleep(0.25)
+    local_cluster.until(goal, check, WAIT_S, BenchError, OSError)
 
 
 def get(port: int, path: str) -> str:
@@ -75,13 +63,12 @@ class OutsideServer(HTTPServer):
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
 
-class Site:
+class Site(local_cluster.LocalCluster):
     """The folder must be a tmpfs of its own, so that its size can change."""
 
     def __init__(self, folder: Path, port: int) -> None:
-        self.folder, self.port = folder, port
-        self.binary = os.environ["TIDEMARK_BIN"]
-        self.processes: dict[str, subprocess.Popen[str]] = {}
+        super().__init__(folder, os.environ["TIDEMARK_BIN"], process_group=0)
+        self.port = port
         self.outside = OutsideServer(port + OUTSIDE)
         self.outside_url = f"http://127.0.0.1:{port + OUTSIDE}"
         # How far the clocks are ahead of the real time, in seconds.
@@ -99,8 +86,9 @@ class Site:
             self.write(f"{name}.clock", f"{ahead_s:+}\n")
 
     def environment(self, name: str) -> dict[str, str]:
-        return os.environ | {
-            "TIDEMARK_PROFILE": "cluster/profile.toml",
+        if name in ("balancer", "prometheus"):
+            return dict(os.environ)
+        return super().environment(name) | {
             "LD_PRELOAD": os.environ["TIDEMARK_FAKETIME"],
             "FAKETIME_TIMESTAMP_FILE": str(self.folder / f"{name}.clock"),
             "FAKETIME_CACHE_DURATION": "1",
@@ -112,41 +100,14 @@ class Site:
     def cli(self, command: str) -> str:
         return run(self.binary, *command.split(), cwd=self.folder, env=self.environment("operator"))
 
-    def attempt(self, command: str, typed: str = "") -> bytes:
+    def attempt(self, command: str, typed: str = "") -> str:
         """Runs a command whose exit code does not matter, and returns its stdout."""
-        words, env = [self.binary, *command.split()], self.environment("operator")
-        return subprocess.run(
-            words, input=typed.encode(), capture_output=True, cwd=self.folder, env=env, timeout=60
-        ).stdout
+        return self.execute(*command.split(), timeout=60, typed=typed).stdout
 
     def approve(self, command: str) -> str:
         """Runs a command as both operators, and returns the second one's output."""
         self.cli(f"{command} --as=alice")
         return self.cli(f"{command} --as=bob")
-
-    def launch(self, name: str, *command: object, env: dict[str, str] | None = None) -> None:
-        with (self.folder / f"{name}.log").open("a") as log:
-            self.processes[name] = spawn(
-                *command, cwd=self.folder, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
-
-    def start(self, *names: str) -> None:
-        for name in names:
-            command = {
-                "witness": "witness serve --config=cluster/witness/witness.toml",
-                "portal": "portal --config=portal.toml",
-            }.get(name, f"serve --config=cluster/nodes/{name}/node.toml")
-            self.launch(name, self.binary, *command.split(), env=self.environment(name))
-
-    def stop(self, *names: str) -> None:
-        """Cuts the power."""
-        for name in names:
-            process = self.processes.pop(name)
-            kill(process)
-            # libfaketime tidies up only where a process ends by itself.
-            for file in (f"faketime_shm_{process.pid}", f"sem.faketime_sem_{process.pid}"):
-                with suppress(FileNotFoundError):
-                    Path("/dev/shm", file).unlink()
 
     def reload(self, name: str) -> None:
         self.processes[name].send_signal(signal.SIGHUP)
@@ -162,13 +123,13 @@ class Site:
 
     def reconfigure(self, node: str, settings: str) -> None:
         """Restarts a node with this `node.toml`."""
-        self.stop(node)
+        self.power_off(node)
         self.write(f"cluster/nodes/{node}/node.toml", settings)
         self.start(node)
 
     def stop_and_set_clocks(self, ahead_s: int) -> None:
         """Stops tidemark's processes first, because a running node holds a step of its clock back."""
-        self.stop("portal", *reversed(MEMBERS))
+        self.power_off("portal", *reversed(MEMBERS))
         self.ahead_s = ahead_s
         self.set_clock(ahead_s, "operator", "portal", *MEMBERS)
 

@@ -40,7 +40,8 @@ class Site:
     def __init__(self, folder: Path, binary: Path, deploy: Path) -> None:
         self.folder, self.binary, self.deploy = folder, binary, deploy
         self.machines, self.journal = Machines(folder, binary), Journal(folder)
-        self.machines.has_own_sessions = True
+        # Linux may share the CPU by session. With one each, processes compete as separate machines do.
+        self.machines.options = {"start_new_session": True}
         self.cli = Cli(self.machines, self.journal, binary)
         self.relays = Relays(lambda: {name: one.pid for name, one in self.machines.processes.copy().items()})
         self.people = [Person(number, secrets.token_bytes(20)) for number in range(PEOPLE)]

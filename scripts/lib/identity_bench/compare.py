@@ -200,11 +200,11 @@ async def compare_people(binary: Path, out: Path, port: int, plan: Plan) -> None
     loads = []
     with ExitStack() as stack:
         for side, provider in enumerate(providers):
-            stack.callback(provider.servers.stop)
+            stack.callback(provider.servers.shut_down)
             progress(f"setting {provider.name} up with {people} people")
             await provider.set_up()
             # The first start also creates the database, so the second one is measured.
-            provider.servers.stop()
+            provider.servers.shut_down()
             results["start"][side].append(await provider.start())
             loads.append(Load(provider))
             await provider.servers.wait_until(loads[side].discover)
@@ -234,7 +234,7 @@ async def compare_machines(binary: Path, out: Path, port: int, plan: Plan) -> No
     loads: list[Load] = []
     with ExitStack() as stack:
         for provider in (tidemark, keycloak):
-            stack.callback(provider.servers.stop)
+            stack.callback(provider.servers.shut_down)
             progress(f"setting {provider.name} up with {len(machines)} machines")
             await provider.set_up()
             load = MachineLoad(

@@ -12,30 +12,17 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from local_cluster import BenchError as BenchError
+from local_cluster import Processes, kill
+
 START_SECONDS_MAX = 300
-STOP_SECONDS_MAX = 30
-
-
-class BenchError(Exception):
-    """A failure that invalidates the run."""
-
-
-def spawn(*command: object, **options: Any) -> subprocess.Popen[str]:
-    """Starts a process in a group of its own."""
-    group = None if options.get("start_new_session") else 0
-    return subprocess.Popen([str(word) for word in command], text=True, process_group=group, **options)
-
-
-def kill(process: subprocess.Popen[str]) -> None:
-    with suppress(ProcessLookupError):
-        os.killpg(process.pid, signal.SIGKILL)
-    process.wait(STOP_SECONDS_MAX)
 
 
 def run(*command: object, timeout: int = 120, **options: Any) -> str:
     """Runs a command, and returns its stdout."""
     name, pipe = Path(str(command[0])).name, subprocess.PIPE
-    process = spawn(*command, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, **options)
+    options |= {"stdin": subprocess.DEVNULL, "stdout": pipe, "stderr": pipe, "text": True, "process_group": 0}
+    process: subprocess.Popen[str] = subprocess.Popen([*map(str, command)], **options)
     try:
         stdout, stderr = process.communicate(timeout=timeout)
     except subprocess.TimeoutExpired:
@@ -68,37 +55,31 @@ def seconds_in(stats: list[str], fields: slice) -> float:
     return sum(ticks) / os.sysconf("SC_CLK_TCK")
 
 
-class Servers:
+class Servers(Processes):
     """The processes of one provider. Each logs to NAME.log in the folder."""
 
+    stop_seconds = 30
+
     def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.running: list[tuple[subprocess.Popen[str], Path, signal.Signals]] = []
+        super().__init__(folder, process_group=0)
+        self.stop_signals: dict[str, signal.Signals] = {}
 
     def start(
         self, name: str, *command: object, stop_signal: signal.Signals = signal.SIGTERM, **options: Any
     ) -> None:
-        log = self.folder / f"{name}.log"
-        with log.open("a") as file:
-            process = spawn(
-                *command, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=file, stderr=file, **options
-            )
-        self.running.append((process, log, stop_signal))
+        self.stop_signals[name] = stop_signal
+        self.launch(name, *command, **options)
 
-    def stop(self) -> None:
+    def shut_down(self) -> None:
         """Shuts the servers down in reverse order, and kills any that takes too long."""
-        while self.running:
-            process, _, stop_signal = self.running[-1]
-            process.send_signal(stop_signal)
-            with suppress(subprocess.TimeoutExpired):
-                process.wait(STOP_SECONDS_MAX)
-            kill(process)
-            self.running.pop()
+        for name in reversed(list(self.processes)):
+            with suppress(BenchError):
+                self.stop(name, number=self.stop_signals[name])
 
     def check_alive(self) -> None:
-        for process, log, _ in self.running:
+        for name, process in self.processes.items():
             if process.poll() is not None:
-                raise BenchError(f"{log.stem} exited with {process.returncode}: see {log}")
+                raise BenchError(f"{name} exited with {process.returncode}: see {self.log(name)}")
 
     async def wait_until(self, check: Callable[[], Awaitable[object]]) -> None:
         """Repeats a check until it no longer raises."""
@@ -115,7 +96,7 @@ class Servers:
 
     def read(self, pattern: str) -> list[str]:
         self.check_alive()
-        pids = [pid for process, _, _ in self.running for pid in family(process.pid)]
+        pids = [pid for process in self.processes.values() for pid in family(process.pid)]
         return [text for pid in pids for text in read_files(pid, pattern)]
 
     def cpu_seconds(self) -> float:

@@ -57,7 +57,7 @@ class CompilerTimeTest(unittest.TestCase):
         program = "open('/proc/self/comm', 'w').write('C2 CompilerThre'); import time; time.sleep(60)"
         with tempfile.TemporaryDirectory() as folder:
             servers = Servers(Path(folder))
-            self.addCleanup(servers.stop)
+            self.addCleanup(servers.shut_down)
             servers.start("jvm", sys.executable, "-c", program)
             deadline = time.monotonic() + 30
             while not servers.jit_seconds()[0]:

@@ -10,6 +10,7 @@ import time
 from functools import partial
 from pathlib import Path
 
+from local_cluster import serve_arguments
 from totp import decode_seed
 
 from .processes import BenchError, run
@@ -64,7 +65,7 @@ class Tidemark(Provider):
         )
 
     async def launch(self) -> None:
-        self.servers.start("node", self.binary, "serve", "--config=cluster/nodes/1/node.toml")
+        self.servers.start("node", self.binary, *serve_arguments("1"))
         self.servers.start("portal", self.binary, "portal", "--config=portal.toml")
 
     async def wait_until_open(self) -> None:

@@ -4,8 +4,10 @@ import os
 import re
 import subprocess
 import time
-from contextlib import ExitStack
+from contextlib import closing
 from pathlib import Path
+
+from local_cluster import LocalCluster
 
 from .gateway import DEPLOY
 from .network import DOMAIN, Names
@@ -43,24 +45,16 @@ def units_never_give_up() -> str:
 
 def job_waits_for_the_cluster(names: Names, folder: Path) -> str:
     folder.mkdir()
-    binary = os.environ["TIDEMARK_BIN"]
+    script = DEPLOY / WAIT_SCRIPT
     flags = ["--dir=cluster", "--nodes=1", "--always-open", "--host=east,west", "--port=7443"]
-    subprocess.run([binary, "init", *flags], cwd=folder, check=True, capture_output=True, timeout=60)
-    with ExitStack() as stack:
+    with closing(LocalCluster(folder, os.environ["TIDEMARK_BIN"])) as cluster:
+        cluster.execute("init", *flags, timeout=60).check_returncode()
 
-        def launch(*command: str, profile: str = "cluster/profile.toml") -> subprocess.Popen[bytes]:
-            environment = {**os.environ, "TIDEMARK_PROFILE": profile}
-            quiet = subprocess.DEVNULL
-            process = subprocess.Popen(command, cwd=folder, env=environment, stdout=quiet, stderr=quiet)
-            stack.callback(process.wait)
-            stack.callback(process.kill)
-            return process
+        def serve(node: int) -> subprocess.Popen[str]:
+            return cluster.launch(str(node), *cluster.command(str(node)))
 
-        def serve(node: int) -> subprocess.Popen[bytes]:
-            return launch(binary, "serve", f"--config=cluster/nodes/{node}/node.toml")
-
-        assert launch(str(DEPLOY / WAIT_SCRIPT), profile="missing.toml").wait(30) == 0
-        job = launch(str(DEPLOY / WAIT_SCRIPT))
+        assert cluster.launch("job", "env", "TIDEMARK_PROFILE=missing.toml", script).wait(30) == 0
+        job = cluster.launch("job", script)
         # systemd restarts a node only if it fails, and exit code 9 is final.
         assert serve(1).wait(30) not in (0, 9), "a node without its name would not be restarted"
         time.sleep(5)
@@ -71,7 +65,7 @@ def job_waits_for_the_cluster(names: Names, folder: Path) -> str:
 
         primary.kill()
         time.sleep(10)
-        job = launch(str(DEPLOY / WAIT_SCRIPT))
+        job = cluster.launch("job", script)
         time.sleep(10)
         assert job.poll() is None, "the job did not wait for the primary"
         serve(1)

@@ -23,10 +23,10 @@ def primary_loses_one_node_and_then_two(site: Site, follow: Follow) -> None:
 def one_clock_is_ahead(site: Site, follow: Follow) -> None:
     create_cluster(site)
     site.power_off("6")
-    right = site.environment["FAKETIME"]
-    site.environment["FAKETIME"] = f"{int(right) + 5:+}"
+    right = site.variables["FAKETIME"]
+    site.variables["FAKETIME"] = f"{int(right) + 5:+}"
     site.start("6")
-    site.environment["FAKETIME"] = right
+    site.variables["FAKETIME"] = right
     site.wait_for("CLOCK_OFFSET")
     follow("Clock offset")
 
@@ -49,7 +49,7 @@ def relay_witness_and_nodes_are_down(site: Site, follow: Follow) -> None:
         f'public_url = "http://localhost:{site.port + 80}"\n'
         'profile = "cluster/profile.toml"\ncookie_key = "portal.key"\n',
     )
-    site.launch("portal", "portal --config portal.toml")
+    site.start("portal")
     site.aliases = {"east-gateway:8402": site.address(81)}
     site.wait_for("no connection", "curl -s http://east-gateway:8402/readyz")
     follow("A portal is not ready")

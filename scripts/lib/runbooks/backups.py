@@ -56,7 +56,7 @@ def both_centres_are_lost(site: Site, follow: Follow) -> None:
     follow("Steps", through="backup restore")
     site.shell("tar -C restored -c ca/peer.pem operators | tar -C tidemark -x")
     site.cluster = "restored"
-    site.environment["TIDEMARK_PROFILE"] = "tidemark/operators/alice.profile.toml"
+    site.variables["TIDEMARK_PROFILE"] = "tidemark/operators/alice.profile.toml"
     site.start("witness", *EAST, *WEST)
     site.wait_until_protected()
     site.cli(

@@ -84,11 +84,8 @@ def daily_and_cancelled(site: Site, follow: Follow) -> None:
     follow("Run it")
     follow("Verify")
     follow("Let participants take part")
-    site.launch(
-        "runner",
-        "drill start --kind shadow --with-participants --close-after 2h "
-        "--profile cluster/scripts/drill.profile.toml",
-    )
+    drill = "tidemark drill start --kind shadow --with-participants --close-after 2h"
+    site.launch("runner", *drill.split(), "--profile", "cluster/scripts/drill.profile.toml")
     site.wait_for_log("runner", "is open")
     follow("What cancels it")
 

@@ -172,7 +172,7 @@ def witness_is_added_lost_and_replaced(site: Site, follow: Follow) -> None:
 
     def start_witness(name: str) -> None:
         (site.folder / f"{name}.log").unlink(missing_ok=True)
-        site.launch(name, f"witness serve --config {name}/witness.toml")
+        site.launch(name, "tidemark", "witness", "serve", f"--config={name}/witness.toml")
         site.wait_for_log(name, "127.0.0.1")
 
     follow("Add a witness", through="witness init")

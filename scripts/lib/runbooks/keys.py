@@ -12,7 +12,7 @@ NODES = ("1", "2")
 def reload_nodes(site: Site) -> None:
     for node in NODES:
         site.write(f"{node}.log", "")
-        site.signal(signal.SIGHUP, node)
+        site.send(signal.SIGHUP, node)
         site.wait_for_log(node, "reloaded the certificate and the trust anchors")
 
 
@@ -64,7 +64,7 @@ def both_key_sources_are_gone(site: Site, follow: Follow) -> None:
     site.wait_for("KEY_UNWRAP_FAILING")
     follow("Symptom")
     shutil.copy(site.folder / "cluster/nodes/1/keys.toml", site.folder)
-    site.environment |= {"EAST": f"hook:{new}", "WEST": f"hook:{new}"}
+    site.variables |= {"EAST": f"hook:{new}", "WEST": f"hook:{new}"}
     follow("Steps", through="--name west")
     for node in NODES:
         shutil.copy(site.folder / "keys.toml", site.folder / f"cluster/nodes/{node}")

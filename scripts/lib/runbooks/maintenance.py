@@ -73,7 +73,7 @@ def node_restarts(site: Site, follow: Follow) -> None:
     """The binary stays the same. scripts/upgrade tests the change from the previous release."""
     create_cluster(site, nodes=1)
     follow("Steps", through="--nodes")
-    site.signal(signal.SIGTERM, "2")
+    site.send(signal.SIGTERM, "2")
     site.processes["2"].wait(WAIT_S)
     site.start("2")
     site.wait_until_protected()

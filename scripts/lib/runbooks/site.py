@@ -3,7 +3,6 @@
 import os
 import random
 import re
-import signal
 import socket
 import subprocess
 import time
@@ -11,6 +10,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
+
+from local_cluster import LocalCluster, serve_arguments
 
 from .page import Failure, Outcome
 
@@ -50,33 +51,29 @@ def poll(pattern: str, source: str, read: Callable[[], str]) -> None:
         time.sleep(0.5)
 
 
-def kill(process: subprocess.Popen[str]) -> None:
-    if process.poll() is None:
-        os.killpg(process.pid, signal.SIGKILL)
-    process.wait()
-    # libfaketime tidies up only where a process ends by itself.
-    for name in (f"faketime_shm_{process.pid}", f"sem.faketime_sem_{process.pid}"):
-        Path("/dev/shm", name).unlink(missing_ok=True)
-
-
-class Site:
+class Site(LocalCluster):
     def __init__(self, folder: Path, programs: Path) -> None:
-        self.folder = folder
+        super().__init__(folder, "tidemark", start_new_session=True)
         self.reservation = reserve_ports()
         self.port: int = self.reservation.getsockname()[1] - PORTS + 1
-        self.processes: dict[str, subprocess.Popen[str]] = {}
         self.cluster = "cluster"
         # What the page writes, such as an address, and what stands for it here.
         self.aliases: dict[str, str] = {}
-        self.environment = {
+        self.variables = {
             "PATH": f"{programs}:{os.environ['PATH']}",
             "HOME": str(folder),
             "TZ": "UTC",
             "TIDEMARK_PROFILE": "cluster/profile.toml",
         }
 
+    def environment(self, name: str) -> dict[str, str]:
+        return self.variables
+
+    def command(self, name: str) -> tuple[object, ...]:
+        return (self.binary, *serve_arguments(name, self.cluster))
+
     def close(self) -> None:
-        self.power_off(*self.processes)
+        super().close()
         self.reservation.close()
 
     def address(self, offset: int) -> str:
@@ -91,34 +88,22 @@ class Site:
     def edit(self, name: str, old: str, new: str) -> None:
         self.write(name, (self.folder / name).read_text().replace(old, new))
 
-    def spawn(self, command: str, stdout: int) -> subprocess.Popen[str]:
-        return subprocess.Popen(
-            ["bash", "-c", command],
-            cwd=self.folder,
-            env=self.environment,
-            stdin=subprocess.DEVNULL,
-            stdout=stdout,
-            stderr=subprocess.STDOUT,
-            encoding="utf-8",
-            start_new_session=True,
-        )
-
     def shell(self, command: str) -> Outcome:
         for written, real in self.aliases.items():
             command = command.replace(written, real)
         if FOREIGN_ADDRESS.search(command):
             raise Failure(f"the scene has no alias for an address in: {command}")
-        transcript = self.folder / "commands.log"
+        transcript = self.log("commands")
         with transcript.open("ab", buffering=0) as log:
             log.write(f"$ {command}\n".encode())
             start = log.tell()
-            process = self.spawn(command, log.fileno())
+        process = self.launch("commands", "bash", "-c", command)
         try:
             process.wait(COMMAND_S)
         except subprocess.TimeoutExpired:
             raise Failure(f"still running after {COMMAND_S} s: {command}") from None
         finally:
-            kill(process)
+            self.power_off("commands")
         if re.search(r"tidemark (init|backup restore) ", command):
             self.declare_no_public_addresses()
         output = transcript.read_bytes()[start:].decode()
@@ -152,36 +137,15 @@ class Site:
 
     def wait_until_protected(self) -> None:
         """Waits until every running node reaches all the others."""
-        for node in filter(str.isdigit, self.processes):
+        for node in filter(str.isdigit, list(self.processes)):
             self.wait_for(r"(?s)\A(?!.*UNREACHABLE).*protected\? +Yes", f"tidemark status --node {node}")
-
-    def launch(self, name: str, arguments: str) -> None:
-        with (self.folder / f"{name}.log").open("a") as log:
-            self.processes[name] = self.spawn(f"exec tidemark {arguments}", log.fileno())
-
-    def start(self, *names: str) -> None:
-        for name in names:
-            if name == "witness":
-                self.launch(name, f"witness serve --config {self.cluster}/witness/witness.toml")
-            else:
-                self.launch(name, f"serve --config {self.cluster}/nodes/{name}/node.toml")
-
-    def signal(self, number: int, *names: str) -> None:
-        for name in names:
-            self.processes[name].send_signal(number)
-
-    def power_off(self, *names: str) -> None:
-        # All stop at one moment, so that none sees another fail.
-        self.signal(signal.SIGSTOP, *names)
-        for name in names:
-            kill(self.processes.pop(name))
 
     def set_clocks(self, utc: str) -> None:
         """Restarts whatever runs, because a running node holds a step of its clock back."""
         names = list(self.processes)
         self.power_off(*names)
         ahead = datetime.fromisoformat(utc).replace(tzinfo=UTC) - datetime.now(UTC)
-        self.environment |= {
+        self.variables |= {
             "LD_PRELOAD": faketime_library() or "",
             "FAKETIME": f"{ahead.total_seconds():+.0f}",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",

@@ -5,13 +5,10 @@ import os
 import random
 import signal
 import socket
-import subprocess
 from contextlib import closing, suppress
 from pathlib import Path
 
-from identity_bench.processes import BenchError, kill, spawn
-
-from .waiting import WAIT_S
+from local_cluster import BenchError, LocalCluster, serve_arguments
 
 CENTRES = {"east": ("1", "2", "3"), "west": ("4", "5", "6")}
 NODES = (*CENTRES["east"], *CENTRES["west"])
@@ -40,17 +37,15 @@ def replace_file(path: Path, content: bytes) -> None:
     new.replace(path)
 
 
-class Machines:
+class Machines(LocalCluster):
     def __init__(self, folder: Path, binary: Path) -> None:
-        self.folder, self.cluster = folder, folder / "cluster"
+        super().__init__(folder, binary, process_group=0)
+        self.cluster = folder / "cluster"
         self.network, self.reservation = reserve_network()
         self.binaries = dict.fromkeys((*MEMBERS, "portal"), binary)
-        self.processes: dict[str, subprocess.Popen[str]] = {}
         # Machines that a disaster still holds, so that operators cannot start them.
         self.broken: set[str] = set()
         self.planted_fault = ""
-        # Linux may share the CPU by session. With one each, processes compete as separate machines do.
-        self.has_own_sessions = False
         (folder / "logs").mkdir()
 
     def host(self, name: str) -> str:
@@ -69,41 +64,15 @@ class Machines:
             "TIDEMARK_PROFILE": str(self.cluster / "profile.toml"),
         }
 
-    def launch(self, name: str, *command: object, pass_fds: tuple[int, ...] = ()) -> None:
-        with self.log(name).open("a") as log:
-            streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log, "pass_fds": pass_fds}
-            options = {"env": self.environment(name), "start_new_session": self.has_own_sessions}
-            self.processes[name] = spawn(*command, cwd=self.folder, **options, **streams)
-
-    def start(self, *names: str) -> None:
-        for name in names:
-            command = {
-                "witness": ("witness", "serve", "--config=cluster/witness/witness.toml"),
-                "portal": ("portal", "--config=portal.toml", "--follow-clock=cluster/profile.toml"),
-            }.get(name, ("serve", f"--config=cluster/nodes/{name}/node.toml"))
-            self.launch(name, self.binaries[name], *command)
+    def command(self, name: str) -> tuple[object, ...]:
+        clock = ["--follow-clock=cluster/profile.toml"] if name == "portal" else []
+        return (self.binaries[name], *serve_arguments(name), *clock)
 
     def runs(self, name: str) -> bool:
         return (process := self.processes.get(name)) is not None and process.poll() is None
 
     def working_nodes(self) -> list[str]:
         return [node for node in NODES if self.runs(node) and node not in self.broken]
-
-    def send(self, number: signal.Signals, *names: str) -> None:
-        for name in names:
-            if process := self.processes.get(name):
-                process.send_signal(number)
-
-    def stop(self, *names: str, number: signal.Signals = signal.SIGTERM) -> None:
-        self.send(number, *names)
-        for name in names:
-            if process := self.processes.pop(name, None):
-                try:
-                    process.wait(WAIT_S)
-                except subprocess.TimeoutExpired:
-                    raise BenchError(f"{name} did not stop in {WAIT_S} s") from None
-                finally:
-                    kill(process)
 
     def cut_power(self, *names: str) -> None:
         self.broken.update(names)

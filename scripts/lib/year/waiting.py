@@ -1,11 +1,11 @@
 """Waits with a limit, and work in the background."""
 
 import threading
-import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+import local_cluster
 from identity_bench.processes import BenchError
 from pool import CallError
 
@@ -15,18 +15,7 @@ WAIT_S = 60
 
 def until[T](name: str, poll: Callable[[], T | None], seconds: float = WAIT_S) -> T:
     """Polls until the result is true, and returns it. A failed call counts as false."""
-    deadline, pause = time.monotonic() + seconds, 0.01
-    while True:
-        cause = ""
-        try:
-            if found := poll():
-                return found
-        except FAILURES as error:
-            cause = f": {error}"
-        if time.monotonic() > deadline:
-            raise BenchError(f"waited {seconds} s for {name}{cause}")
-        time.sleep(pause)
-        pause = min(pause * 1.3, 0.5)
+    return local_cluster.until(name, poll, seconds, *FAILURES)
 
 
 @contextmanager
