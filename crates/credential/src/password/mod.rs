@@ -5,16 +5,18 @@
 
 pub mod breached;
 pub mod foreign;
+mod memory;
 pub mod phc;
 pub mod portable;
 pub mod rules;
 
-use argon2::{Algorithm, Argon2, Block, Version};
+use argon2_rust::{Algorithm, Version};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use crate::entropy::Entropy;
 use crate::password::foreign::{ForeignHash, HashError};
+pub use crate::password::memory::Memory;
 use crate::password::phc::{HASH_BYTES, NativeHash, Params, SALT_BYTES};
 use crate::password::portable::{PortableHash, PortableScheme};
 use crate::secret::Password;
@@ -30,7 +32,7 @@ pub enum Error {
     },
     /// The library rejected parameters that are within our limits.
     #[error("argon2 refused the parameters: {0}")]
-    Argon2(argon2::Error),
+    Argon2(argon2_rust::Error),
 }
 
 /// The result of checking a password against a stored hash.
@@ -120,7 +122,7 @@ impl Verifier {
             ParsedHash::Native(parts) => Some(PortableHash {
                 scheme: PortableScheme::Argon2 {
                     variant: Algorithm::Argon2id.as_str(),
-                    version: Version::V0x13.into(),
+                    version: Version::V0x13.as_u32(),
                     memory_kib: parts.params.memory_kib(),
                     passes: parts.params.passes(),
                     lanes: parts.params.lanes(),
@@ -187,64 +189,6 @@ impl Verifier {
             }
             ParsedHash::Foreign(hash) => hash.matches(password, memory),
         }
-    }
-}
-
-/// Argon2's working memory. Each hashing thread has one, and reuses it for every password.
-#[derive(Default)]
-pub struct Memory {
-    blocks: Vec<Block>,
-    worked_kib: u64,
-}
-
-impl Memory {
-    /// Allocates enough memory for `params`. The buffer grows if a stored hash needs more, and
-    /// never shrinks.
-    ///
-    /// # Errors
-    /// [`Error::OutOfMemory`].
-    pub fn new(params: Params) -> Result<Self, Error> {
-        let mut memory = Self::default();
-        memory.reserve(params.memory_kib())?;
-        Ok(memory)
-    }
-
-    /// The total cost (KiB times passes) of the hashes computed in this memory. Tests use it to
-    /// show that all password checks cost the same (S23).
-    #[must_use]
-    pub fn worked_kib(&self) -> u64 {
-        self.worked_kib
-    }
-
-    /// Runs Argon2 in this memory.
-    pub(crate) fn run(
-        &mut self,
-        argon2: &Argon2<'_>,
-        password: &[u8],
-        salt: &[u8],
-        output: &mut [u8],
-    ) -> Result<(), Error> {
-        let params = argon2.params();
-        let work = u64::from(params.m_cost()) * u64::from(params.t_cost());
-        self.worked_kib = self.worked_kib.saturating_add(work);
-        let blocks = self.reserve(params.m_cost())?;
-        argon2
-            .hash_password_into_with_memory(password, salt, output, blocks)
-            .map_err(Error::Argon2)
-    }
-
-    fn reserve(&mut self, memory_kib: u32) -> Result<&mut [Block], Error> {
-        let out_of_memory = Error::OutOfMemory { memory_kib };
-        // One block is one KiB.
-        let wanted = usize::try_from(memory_kib).map_err(|_| out_of_memory.clone())?;
-        let missing = wanted.saturating_sub(self.blocks.len());
-        self.blocks
-            .try_reserve_exact(missing)
-            .map_err(|_| out_of_memory)?;
-        if missing > 0 {
-            self.blocks.resize(wanted, Block::new());
-        }
-        Ok(&mut self.blocks)
     }
 }
 
@@ -325,15 +269,8 @@ fn derive(
     memory: &mut Memory,
 ) -> Result<Zeroizing<Vec<u8>>, Error> {
     let NativeHash { params, salt, hash } = parts;
-    let cost = argon2::Params::new(
-        params.memory_kib(),
-        params.passes(),
-        params.lanes(),
-        Some(hash.len()),
-    )
-    .map_err(Error::Argon2)?;
+    let argon2 = memory::argon2id(*params, hash.len())?;
     let mut derived = Zeroizing::new(vec![0; hash.len()]);
-    let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, cost);
     memory.run(&argon2, password, salt, &mut derived)?;
     Ok(derived)
 }

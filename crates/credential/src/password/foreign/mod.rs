@@ -6,7 +6,7 @@
 
 use std::num::NonZeroU32;
 
-use argon2::{Algorithm, Argon2, Version};
+use argon2_rust::Argon2;
 use data_encoding::{BASE64_NOPAD, HEXLOWER};
 use ring::{digest, pbkdf2};
 use subtle::ConstantTimeEq;
@@ -72,7 +72,7 @@ pub(crate) struct ForeignHash {
 }
 
 enum Scheme {
-    Argon2(Algorithm, Version, argon2::Params),
+    Argon2(Argon2),
     Bcrypt {
         cost: u32,
         /// Whether bcrypt's input is the password's SHA-256 in hexadecimal, as in Django's
@@ -114,12 +114,12 @@ pub fn shorten_pbkdf2(text: &str) -> Option<Zeroizing<String>> {
 impl ForeignHash {
     pub(crate) fn portable(&self) -> Option<PortableHash<'_>> {
         let scheme = match &self.scheme {
-            Scheme::Argon2(algorithm, version, params) => PortableScheme::Argon2 {
-                variant: algorithm.as_str(),
-                version: (*version).into(),
-                memory_kib: params.m_cost(),
-                passes: params.t_cost(),
-                lanes: params.p_cost(),
+            Scheme::Argon2(argon2) => PortableScheme::Argon2 {
+                variant: argon2.algorithm().as_str(),
+                version: argon2.version().as_u32(),
+                memory_kib: argon2.params().memory_kib(),
+                passes: argon2.params().passes(),
+                lanes: argon2.params().lanes(),
             },
             Scheme::Pbkdf2(function, iterations) => PortableScheme::Pbkdf2 {
                 digest: function.name,
@@ -163,7 +163,7 @@ impl ForeignHash {
     /// because their speed relative to Argon2 depends on the processor.
     pub(crate) fn argon2_work_kib(&self) -> u64 {
         match &self.scheme {
-            Scheme::Argon2(_, _, params) => u64::from(params.m_cost()) * u64::from(params.t_cost()),
+            Scheme::Argon2(argon2) => password::memory::work_kib(argon2),
             Scheme::Bcrypt { .. } | Scheme::Pbkdf2(..) | Scheme::SaltedDigest(_) => 0,
         }
     }
@@ -181,14 +181,13 @@ impl ForeignHash {
     ) -> Result<bool, password::Error> {
         let mut derived = Zeroizing::new(vec![0; self.hash.len()]);
         match &self.scheme {
-            Scheme::Argon2(algorithm, version, params) => {
-                let argon2 = Argon2::new(*algorithm, *version, params.clone());
+            Scheme::Argon2(argon2) => {
                 // The thread's reusable buffer never shrinks, so a large hash gets a temporary
                 // buffer instead.
                 let mut temporary = Memory::default();
-                let is_large = params.m_cost() > Params::STANDARD.memory_kib();
+                let is_large = argon2.params().memory_kib() > Params::STANDARD.memory_kib();
                 let memory = if is_large { &mut temporary } else { memory };
-                memory.run(&argon2, password, &self.salt, &mut derived)?;
+                memory.run(argon2, password, &self.salt, &mut derived)?;
             }
             Scheme::Bcrypt { cost, prehashed } => {
                 let key = bcrypt_key(password, *prehashed);

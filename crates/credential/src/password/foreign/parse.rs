@@ -3,10 +3,13 @@
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 
-use argon2::{Algorithm, Version};
+use argon2_rust::params::MIN_SALT_LENGTH;
+use argon2_rust::{Algorithm, Argon2, Version};
 use data_encoding::{BASE64_NOPAD, HEXLOWER_PERMISSIVE, Specification};
 use ring::{digest, pbkdf2};
 use zeroize::Zeroizing;
+
+use crate::password::memory::library_params;
 
 use super::{
     ARGON2_LANES_MAX, ARGON2_MEMORY_KIB_MAX, ARGON2_PASSES_MAX, ARGON2_WORK_KIB_MAX,
@@ -97,12 +100,11 @@ fn argon2(algorithm: Algorithm, text: &str) -> Parsed {
         u64::from(memory) * u64::from(passes),
         ARGON2_WORK_KIB_MAX,
     )?;
-    let salt = base64(salt).filter(|salt| salt.len() >= argon2::MIN_SALT_LEN);
+    let salt = base64(salt).filter(|salt| salt.len() >= MIN_SALT_LENGTH as usize);
     let hash = base64(hash).filter(|hash| HASH_BYTES.contains(&hash.len()));
     let (salt, hash) = salt.zip(hash).ok_or(BAD_ARGON2)?;
-    let params =
-        argon2::Params::new(memory, passes, lanes, Some(hash.len())).map_err(|_| BAD_ARGON2)?;
-    let scheme = Scheme::Argon2(algorithm, version, params);
+    let params = library_params(memory, passes, lanes, hash.len()).map_err(|_| BAD_ARGON2)?;
+    let scheme = Scheme::Argon2(Argon2::new(algorithm, version, params));
     Ok(ForeignHash::new(scheme, salt, hash))
 }
 
