@@ -51,6 +51,7 @@ TITLES = {
 # A round of logins ends early if everybody's code is used. This is about one core's rate.
 PEOPLE_PER_CORE_SECOND = 40
 PEOPLE_MAX = 1_000
+RELEASE_PEOPLE = 200
 # tidemark gives these firms' machines about 36,000 tokens a minute. A round waits until it fits.
 FIRMS, QUICK_FIRMS = 30, 3
 WARM_UP_ROUND_SECONDS = 5
@@ -253,6 +254,31 @@ async def compare_machines(binary: Path, out: Path, port: int, plan: Plan) -> No
         deadline = time.monotonic() + plan.warm_up_seconds_max
         results, samples = await measure_warm(loads, MACHINE_WORKLOADS, plan, deadline)
     report(out, MACHINE_WORKLOADS, results, samples)
+
+
+async def compare_releases(binaries: Sequence[Path], out: Path, port: int, plan: Plan) -> None:
+    """Writes the CPU microseconds of a code flow and of an introspection, for two builds of tidemark."""
+    work = out / "identity-release-servers"
+    workloads = ("flows", "tokens")
+    remove_earlier_run(out, work, ())
+    loads = []
+    with ExitStack() as stack:
+        for side, binary in enumerate(binaries):
+            provider = Tidemark(work / str(side), port + 5 * side, RELEASE_PEOPLE, binary)
+            stack.callback(provider.servers.stop)
+            await provider.set_up()
+            loads.append(Load(provider))
+            await provider.servers.wait_until(loads[side].discover)
+        for load in loads:
+            for name in PEOPLE_WORKLOADS:
+                await measure(load, name, plan.seconds)
+        for name in workloads:
+            lines = []
+            for number in range(plan.rounds):
+                order = (0, 1) if number % 2 else (1, 0)
+                rates = {side: (await measure(loads[side], name, plan.seconds)).rate for side in order}
+                lines.append(f"{1e6 / rates[0]:.2f} {1e6 / rates[1]:.2f}\n")
+            (out / f"cpu-{name}.rounds").write_text("".join(lines))
 
 
 SCENARIOS = {"people": compare_people, "machines": compare_machines}
