@@ -145,7 +145,7 @@ def main() -> None:
         shutil.copytree(Path(sys.argv[1]) / "python", cluster.folder / "check")
         shutil.copy(Path(__file__).with_name(Path(PROGRAM).name), cluster.folder / PROGRAM)
         clock = SimulatedClock(cluster.folder / "cluster", "east")
-        with mock.patch("cluster.time", clock), mock.patch("uuid.time", clock):
+        with mock.patch("totp.time", clock), mock.patch("uuid.time", clock):
             (person,) = cluster.add_people(1, account.CHANNEL_AUTHENTICATOR)
         register(cluster, "script", "drill", "--limited")
         for check in (
