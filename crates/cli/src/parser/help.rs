@@ -4,6 +4,63 @@ use clap::Subcommand as _;
 
 use super::Command;
 
+/// The commands that the guide uses most, by task. `tidemark --help` and the CLI reference lead with them.
+pub const COMMON: [(&str, &[&str]); 8] = [
+    (
+        "Check",
+        &[
+            "status",
+            "doctor",
+            "history",
+            "account explain",
+            "audit export",
+        ],
+    ),
+    (
+        "Set up",
+        &[
+            "init",
+            "serve",
+            "portal",
+            "account import",
+            "application register",
+        ],
+    ),
+    ("Approve", &["approval list", "approval sign"]),
+    (
+        "Lock out",
+        &["account stolen", "account suspend", "caller retire"],
+    ),
+    (
+        "Fail over",
+        &[
+            "centre switchover",
+            "centre promote",
+            "centre reinstate",
+            "session answer-holds",
+        ],
+    ),
+    (
+        "Back up",
+        &[
+            "backup take",
+            "backup verify",
+            "backup restore",
+            "backup recover",
+        ],
+    ),
+    ("Drill", &["script grant", "drill start", "drill verify"]),
+    (
+        "Maintain",
+        &[
+            "policy set",
+            "calendar set",
+            "certificate renew",
+            "node replace",
+        ],
+    ),
+];
+
 /// Each heading of `tidemark --help`, with its commands.
 pub const GROUPS: [(&str, &[&str]); 6] = [
     (
@@ -62,6 +119,9 @@ pub const GROUPS: [(&str, &[&str]); 6] = [
 /// A clap help template. clap cannot group subcommands, so the list is rendered here.
 pub(super) fn template() -> String {
     let commands = Command::augment_subcommands(clap::Command::new("tidemark"));
+    let common = COMMON
+        .map(|(task, names)| format!("  {task:<11}{}\n", names.join(", ")))
+        .concat();
     let mut list = String::new();
     for (heading, names) in GROUPS {
         list.push_str(&format!("  {heading}:\n"));
@@ -75,7 +135,8 @@ pub(super) fn template() -> String {
         list.push('\n');
     }
     format!(
-        "{{about}}\n\n{{usage-heading}} {{usage}}\n\nCommands:\n{list}Options:\n{{options}}\n\n\
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n\nMost used:\n{common}\n\
+         Commands:\n{list}Options:\n{{options}}\n\n\
          Run `tidemark COMMAND --help` for a command's flags and examples.\n\
          Most commands need a profile: pass --profile FILE, or set TIDEMARK_PROFILE."
     )

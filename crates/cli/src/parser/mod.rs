@@ -21,7 +21,7 @@ pub mod input_files;
 mod streams;
 pub mod usage;
 
-/// Identity service for two data centres: login with a password and one-time code, or a smartcard.
+/// Identity service for two data centres: passkeys, passwords with codes, smartcards, OpenID Connect.
 #[derive(Debug, Parser)]
 #[command(name = "tidemark", version, propagate_version = true, help_template = help::template())]
 #[command(mut_subcommands = streams::declare)]

@@ -2,7 +2,8 @@
 
 use clap::{Arg, Args as _, Command, CommandFactory as _};
 use tidemark::args::{Change, Confirm, Connection};
-use tidemark::parser::{Tidemark, help::GROUPS};
+use tidemark::parser::Tidemark;
+use tidemark::parser::help::{COMMON, GROUPS};
 
 use crate::cluster::repository;
 
@@ -13,7 +14,9 @@ const INTRODUCTION: &str = "\
 
 Every `tidemark` command, grouped by task. Data goes to stdout; progress and errors go to stderr. \
 The examples assume that `TIDEMARK_PROFILE` is set.
+";
 
+const CONVENTIONS: &str = "\
 ## Exit codes
 
 | Code | Meaning |
@@ -166,8 +169,12 @@ fn page() -> String {
         Change::augment_args(Command::new("change")),
         Confirm::augment_args(Command::new("confirmation")),
     ];
+    let mut common = "| Task | The most used commands |\n|---|---|\n".to_owned();
+    for (task, names) in COMMON {
+        common.push_str(&format!("| {task} | `{}` |\n", names.join("`, `")));
+    }
     let mut page = format!(
-        "{INTRODUCTION}\n### Every command\n{}",
+        "{INTRODUCTION}\n{common}\n{CONVENTIONS}\n### Every command\n{}",
         table(root.get_arguments())
     );
     for set in &shared {

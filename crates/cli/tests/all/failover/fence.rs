@@ -1,4 +1,4 @@
-//! Tests the fence hook on six processes (replication.md, "Promotion", 5). The hook receives the
+//! Tests the fence hook on six processes (replication.md, "Fencing"). The hook receives the
 //! old primary's name, and the promotion proceeds only if it succeeds. `session abandon --fence`
 //! runs it against the secondary. The example hook in `deploy/` is tested with a fake `ipmitool`.
 
