@@ -14,11 +14,14 @@ macro_rules! pages {
     };
 }
 
-/// The URL path and the Markdown of each runbook, and of the other pages that findings name.
+/// The URL path and the Markdown of each runbook, of the other pages that findings name, and of
+/// the rules that hold the runbooks' reasons.
 const PAGES: &[(&str, &str)] = pages![
     "login/openid-connect.md",
     "operate/approvals.md",
     "operate/audit-events.md",
+    "operate/configuration.md",
+    "operate/expiry.md",
     "operate/findings.md",
     "operate/mail.md",
     "operate/monitoring.md",
@@ -26,9 +29,13 @@ const PAGES: &[(&str, &str)] = pages![
     "operate/timetable.md",
     "rules/access-reviews.md",
     "rules/accounts.md",
+    "rules/certificates.md",
+    "rules/evidence.md",
     "rules/key-custody.md",
     "rules/removed-access.md",
+    "rules/replication.md",
     "rules/smartcards.md",
+    "rules/witness.md",
     "runbooks/abandon.md",
     "runbooks/alerts.md",
     "runbooks/backup.md",
@@ -202,6 +209,20 @@ mod tests {
         for entry in std::fs::read_dir(folder).unwrap() {
             let name = entry.unwrap().file_name().into_string().unwrap();
             assert!(resolves(&format!("/docs/runbooks/{name}")), "add {name}");
+        }
+    }
+
+    #[test]
+    fn every_rule_that_the_promotion_runbook_cites_is_served() {
+        let page = markdown("/docs/runbooks/promotion.md").unwrap();
+        let cited: Vec<_> = page.split("](../rules/").skip(1).collect();
+        assert!(!cited.is_empty());
+        for target in cited.iter().filter_map(|rest| rest.split(')').next()) {
+            let is_numbered = target.starts_with(char::is_uppercase);
+            assert!(
+                is_numbered || resolves(&format!("/docs/rules/{target}")),
+                "{target}"
+            );
         }
     }
 

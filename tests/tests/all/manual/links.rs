@@ -145,14 +145,7 @@ fn link_check_reports_a_missing_docs_page_that_the_code_mentions() {
 #[test]
 fn the_indexes_list_every_page_and_script() {
     let groups = [
-        "start",
-        "guide",
-        "questions",
-        "operate",
-        "runbooks",
-        "login",
-        "rules",
-        "develop",
+        "start", "guide", "operate", "runbooks", "login", "rules", "develop",
     ];
     for (top, folders) in [("docs", &groups[..]), ("scripts", &[""])] {
         let mut listed = relative_links(&read(&format!("{top}/README.md")));

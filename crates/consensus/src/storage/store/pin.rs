@@ -1,7 +1,7 @@
 //! A pin keeps a range of log entries on disk until a genesis is durable, even if openraft purges
 //! them.
 //!
-//! A branch's genesis is the state at the boundary (replication.md, "Opening, planned"). Until its
+//! A branch's genesis is the state at the boundary (replication.md, "Opening"). Until its
 //! file is durable, a pin keeps a snapshot at or before the boundary, and the log from there to the
 //! boundary. Otherwise, a power cut after a purge could leave no node with the genesis.
 

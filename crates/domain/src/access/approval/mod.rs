@@ -42,7 +42,7 @@ use crate::topology::cluster;
 use crate::topology::cluster::KeyPin;
 use crate::topology::{promotion, witness};
 
-/// Maximum lifetime of an approval: 30 minutes (accounts.md, "Administration").
+/// Maximum lifetime of an approval: 30 minutes (accounts.md, "Approvals").
 pub const TTL_MS_MAX: u64 = 30 * 60 * 1_000;
 /// Maximum size of the X.509 certificate in an approval.
 pub const CERTIFICATE_BYTES_MAX: usize = 4 * 1_024;

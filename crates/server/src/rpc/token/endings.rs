@@ -26,8 +26,8 @@ use crate::transport::gate;
 
 /// How often to poll when no log entry wakes the watch. A branch can start or end without one.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Maximum age of the state that a revocation stream or a local token check may use. See step 5 of
-/// "Login" in docs/rules/accounts.md.
+/// Maximum age of the state that a revocation stream or a local token check may use. See
+/// "Tokens" in docs/rules/accounts.md.
 pub(super) const AGE_MAX: Duration = line::lease::CACHED_READ_MAX;
 /// How often a watch asks the leader to confirm that this node's state is current. A slow
 /// confirmation delays the next one. All watches on a node share these requests.
