@@ -265,7 +265,7 @@ async def compare_releases(binaries: Sequence[Path], out: Path, port: int, plan:
     with ExitStack() as stack:
         for side, binary in enumerate(binaries):
             provider = Tidemark(work / str(side), port + 5 * side, RELEASE_PEOPLE, binary)
-            stack.callback(provider.servers.stop)
+            stack.callback(provider.servers.shut_down)
             await provider.set_up()
             loads.append(Load(provider))
             await provider.servers.wait_until(loads[side].discover)
