@@ -4,7 +4,7 @@ use argon2_rust::params::{self, TagLen};
 use argon2_rust::{Algorithm, Argon2, Hasher, Version};
 
 use crate::password::Error;
-use crate::password::phc::{HASH_BYTES, Params};
+use crate::password::phc::{HASH_BYTES, Params, SALT_BYTES};
 
 /// Argon2's working memory. Each hashing thread has one, and reuses it for every password.
 #[derive(Default)]
@@ -14,14 +14,20 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Allocates enough memory for `params`. The buffer grows if a stored hash needs more, and
+    /// Allocates and touches enough memory for `params`. The buffer grows if a stored hash needs more, and
     /// never shrinks.
     ///
     /// # Errors
     /// [`Error::OutOfMemory`].
     pub fn new(params: Params) -> Result<Self, Error> {
         let mut memory = Self::default();
-        memory.reserve(&argon2id(params, HASH_BYTES)?)?;
+        // The kernel assigns pages on first use, and a node allows huge ones only during this call.
+        // The library has no cheaper way to write to its memory than one pass.
+        let one_pass = library_params(params.memory_kib(), 1, params.lanes(), HASH_BYTES)?;
+        memory
+            .reserve(&Argon2::new(Algorithm::Argon2id, Version::V0x13, one_pass))?
+            .hash_into(&[], &[0; SALT_BYTES], &mut [0; HASH_BYTES])
+            .map_err(Error::Argon2)?;
         Ok(memory)
     }
 
@@ -165,6 +171,24 @@ mod tests {
         for password in ["correct horse", "battery staple"] {
             assert_same_hash(&mut memory, &argon2, password.as_bytes(), &[7; 16]);
         }
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn new_memory_has_its_pages_before_the_first_hash() {
+        let page_faults = || -> u64 {
+            let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+            let (_, fields) = stat.rsplit_once(") ").unwrap();
+            fields.split(' ').nth(7).unwrap().parse().unwrap()
+        };
+        let argon2 = argon2id(Params::STANDARD, HASH_BYTES).unwrap();
+        let mut memory = Memory::new(Params::STANDARD).unwrap();
+        let before = page_faults();
+        memory
+            .run(&argon2, b"password", &[7; 16], &mut [0; HASH_BYTES])
+            .unwrap();
+        // The last MiB alone has 256 small pages.
+        assert!(page_faults() - before < 100);
     }
 
     #[test]
