@@ -118,12 +118,6 @@ fn check_actor(caller: Option<Caller>, actor: &Actor) -> Result<(), Status> {
     }
 }
 
-fn note_forwarder(line: &Line, caller: Option<Caller>) {
-    if let Some(Caller(node)) = caller {
-        line.inner.last_forwards.note(node);
-    }
-}
-
 #[crate::boxed]
 impl PeerService for Service {
     type AppendStream = Replies<peer::AppendResponse>;
@@ -251,7 +245,9 @@ impl PeerService for Service {
         let request = request.into_inner();
         let line = self.line(request.line)?;
         let authorise = |actor: &Actor| check_actor(caller, actor);
-        note_forwarder(&line, caller);
+        if let Some(Caller(node)) = caller {
+            line.inner.last_forwards.note_write(node);
+        }
         let responses = forward::execute_batch(&line, request.proposals, authorise).await?;
         Ok(Response::new(responses))
     }
@@ -263,7 +259,9 @@ impl PeerService for Service {
         let caller = request.extensions().get::<Caller>().copied();
         let request = request.into_inner();
         let line = self.line(request.line)?;
-        note_forwarder(&line, caller);
+        if let Some(Caller(node)) = caller {
+            line.inner.last_forwards.note_read(node);
+        }
         let deadline = wire::deadline(request.deadline_ms);
         let confirmed = line.confirm_leading(request.callers, deadline).await;
         let result = match confirmed {

@@ -17,23 +17,38 @@ use crate::storage::raft::TypeConfig;
 
 /// How long an append without entries waits for one that replaces it.
 const DELAY: Duration = Duration::from_millis(5);
-/// How long after a forwarded write or read the member gets each commit index at once.
-const FORWARDS_FOR: Duration = Duration::from_secs(1);
+/// How long after a forwarded write the member gets each commit index at once.
+const AFTER_WRITE: Duration = Duration::from_secs(1);
+/// The same after a read. Every member reads twice a second to detect outages, so a long period
+/// would never end. A lone read waits for at most `DELAY`.
+const AFTER_READ: Duration = Duration::from_millis(20);
 
 type Append = AppendEntriesRequest<TypeConfig>;
 
-/// The time at which each member last forwarded a write or a read to this node. Clones share it.
+/// Until when each member counts as waiting, by its last forwarded writes and reads. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LastForwards(Arc<Mutex<BTreeMap<NodeId, Instant>>>);
 
 impl LastForwards {
-    pub(crate) fn note(&self, node: NodeId) {
-        lock(&self.0).insert(node.slot(), Instant::now());
+    pub(crate) fn note_write(&self, node: NodeId) {
+        self.extend(node, AFTER_WRITE);
+    }
+
+    pub(crate) fn note_read(&self, node: NodeId) {
+        self.extend(node, AFTER_READ);
+    }
+
+    fn extend(&self, node: NodeId, period: Duration) {
+        let end = Instant::now() + period;
+        lock(&self.0)
+            .entry(node.slot())
+            .and_modify(|known| *known = end.max(*known))
+            .or_insert(end);
     }
 
     fn contains(&self, node: NodeId) -> bool {
-        let last = lock(&self.0).get(&node.slot()).copied();
-        last.is_some_and(|last| last.elapsed() < FORWARDS_FOR)
+        let end = lock(&self.0).get(&node.slot()).copied();
+        end.is_some_and(|end| Instant::now() < end)
     }
 }
 
@@ -100,9 +115,20 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn member_that_has_just_forwarded_a_write_gets_the_commit_index_at_once() {
         let last_forwards = LastForwards::default();
-        last_forwards.note(TARGET.slot());
+        last_forwards.note_write(TARGET.slot());
+        last_forwards.note_read(TARGET.slot());
+        tokio::time::advance(AFTER_WRITE / 2).await;
         assert_eq!(first_sent(&[0], &last_forwards).await, (0, Duration::ZERO));
-        tokio::time::advance(FORWARDS_FOR).await;
+        tokio::time::advance(AFTER_WRITE / 2).await;
+        assert_eq!(first_sent(&[0], &last_forwards).await, (0, DELAY));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn member_that_reads_only_twice_a_second_does_not_keep_getting_it_at_once() {
+        let last_forwards = LastForwards::default();
+        last_forwards.note_read(TARGET.slot());
+        assert_eq!(first_sent(&[0], &last_forwards).await, (0, Duration::ZERO));
+        tokio::time::advance(Duration::from_millis(50)).await;
         assert_eq!(first_sent(&[0], &last_forwards).await, (0, DELAY));
     }
 
