@@ -274,10 +274,10 @@ async def compare_releases(binaries: Sequence[Path], out: Path, port: int, plan:
                 await measure(load, name, plan.seconds)
         for name in workloads:
             lines = []
-            for number in range(plan.rounds):
-                order = (0, 1) if number % 2 else (1, 0)
-                rates = {side: (await measure(loads[side], name, plan.seconds)).rate for side in order}
-                lines.append(f"{1e6 / rates[0]:.2f} {1e6 / rates[1]:.2f}\n")
+            for _ in range(plan.rounds):
+                # Both at once, so that a change in the machine's speed hits both.
+                ours, theirs = await asyncio.gather(*(measure(load, name, plan.seconds) for load in loads))
+                lines.append(f"{1e6 / ours.rate:.2f} {1e6 / theirs.rate:.2f}\n")
             (out / f"cpu-{name}.rounds").write_text("".join(lines))
 
 
