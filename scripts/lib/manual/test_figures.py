@@ -35,7 +35,7 @@ class PlantedFigures(unittest.TestCase):
     def problems(self, guide: str = "", rows: str = "", source: str = SOURCE) -> list[str]:
         root = Path(self.enterContext(TemporaryDirectory()))
         (root / "docs").mkdir()
-        files = {"README.md": "", GUIDE: guide, RULES: HOME, "code.rs": source, "rows.txt": rows}
+        files = {"README.md": "", str(GUIDE): guide, str(RULES): HOME, "code.rs": source, "rows.txt": rows}
         for name, text in files.items():
             (root / name).write_text(text, "utf-8")
         return list(problems(root, root))
