@@ -7,6 +7,8 @@ OMISSION = "…"
 MASKS = [
     # Whether the pause of codes has ended depends only on the time.
     (r" Authenticator codes are refused for another \d+ s\.", ""),
+    # A report adds this only if the wait happened to be longer than the outage.
+    (r" \(a test client waited up to [^)\n]+\)", ""),
     (r"\b\d+ [A-Z][a-z]+ \d{4}\b", "#"),  # A date in words
     (r"\b[0-9a-f]{4}…[0-9a-f]{2}\b", "#"),  # A shortened digest
     (r"\b[0-9A-Z]{5}-[0-9A-Z]{5}\b", "#"),  # A spoken code

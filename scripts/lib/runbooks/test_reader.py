@@ -62,3 +62,10 @@ class StalePages(unittest.TestCase):
         self.assertIsNone(excerpt(f"…\n{shown}", f"not {line}"))
         self.assertIsNone(excerpt(shown.replace("west", "east"), line))
         self.assertIsNone(excerpt("b\n…\na\n…\n", "a\nb\n"))
+
+    def test_a_test_clients_wait_may_be_present_or_absent(self) -> None:
+        plain = "unavailable for 60 ms, and nobody was logged out.\n"
+        waited = plain.replace(",", " (a test client waited up to 68 ms),")
+        self.assertEqual(excerpt(plain, waited), waited)
+        self.assertEqual(excerpt(waited, plain), plain)
+        self.assertIsNone(excerpt(plain, plain.replace(",", " (2 s went unmeasured),")))
