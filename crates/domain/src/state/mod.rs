@@ -62,7 +62,7 @@ use crate::topology::promotion::PromotionOrder;
 
 /// The newest rules version (the version of `apply`'s behaviour) that this binary supports. The
 /// leader moves a line to it once every node supports it.
-pub const RULES_VERSION: u32 = rules::V8;
+pub const RULES_VERSION: u32 = rules::V9;
 
 /// The replicated state of a line.
 #[derive(Debug, Clone)]

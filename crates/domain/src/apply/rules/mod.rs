@@ -30,6 +30,8 @@ pub const V6: u32 = 6;
 pub const V7: u32 = 7;
 /// The rules of release 0.6.0.
 pub const V8: u32 = 8;
+/// The rules of release 0.7.0.
+pub const V9: u32 = 9;
 
 pub(crate) fn needed_if(is_needed: bool, version: u32) -> u32 {
     if is_needed { version } else { V1 }
