@@ -121,11 +121,14 @@ async fn round(node: &Node, main: &Line) -> Result<(), Error> {
         bootstrap(node, main).await?;
     }
     promotion::propose_first_entry(node, main).await?;
+    // Below the floor the line serves nobody, so no step that waits for another node comes before
+    // this one. Nor must its failure hold those steps up.
+    let raised = upgrade::raise(node, main).await;
     promotion::send_order_to_late_nodes(node, main).await;
     add_learners(node, main).await?;
     switchover::drive(node, main).await?;
     membership::complete_change(node, main).await?;
-    upgrade::raise(node, main).await
+    raised
 }
 
 /// Adds every registered node that is not in the Raft group as a learner.

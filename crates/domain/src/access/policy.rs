@@ -239,17 +239,6 @@ impl Policy {
         self.institution.as_deref().unwrap_or(Institution::preset())
     }
 
-    /// Whether any `drill_*` setting is present. These need rules version 3 (see `apply::rules`).
-    pub(crate) fn has_drill_settings(&self) -> bool {
-        let settings = [self.drill_interval_ms, self.drill_rto_ms, self.drill_rpo_ms];
-        settings.iter().any(Option::is_some)
-    }
-
-    /// Whether any setting needs rules version 5 (see `apply::rules`).
-    pub(crate) fn has_authenticator_settings(&self) -> bool {
-        !self.recovery_codes || self.phishing_resistant_administrators || self.passkeys.is_some()
-    }
-
     /// Returns each routine control's key, and its value if it is on.
     fn routine_controls(&self) -> [(&'static str, Option<u64>); 6] {
         let history = Some(self.password_history).filter(|count| *count > 0);
@@ -267,13 +256,6 @@ impl Policy {
             ("access_review_days", self.access_review_days.map(u64::from)),
             ("restore_drill_interval_ms", self.restore_drill_interval_ms),
         ]
-    }
-
-    /// Whether any routine control is on. These need rules version 8 (see `apply::rules`).
-    pub(crate) fn has_routine_controls(&self) -> bool {
-        self.routine_controls()
-            .iter()
-            .any(|(_, value)| value.is_some())
     }
 
     /// The routine controls, and the other limits of which auditors need the history.

@@ -20,7 +20,7 @@ use crate::apply::descriptor::{
 };
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{Rules, V1, V3, V5, V6, V8, needed_if};
+use crate::apply::rules::Rules;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::factor::Ciphertext;
@@ -137,10 +137,6 @@ impl Terms {
 
     fn is_unlimited(&self) -> bool {
         self.is_shadow() || self.is_housekeeping()
-    }
-
-    pub(crate) fn needs_rules_v5(&self) -> bool {
-        self.is_standing() || self.is_shadow() || !self.participants.is_empty()
     }
 
     fn scope_problem(&self) -> Option<&'static str> {
@@ -269,39 +265,21 @@ pub enum Command {
 impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Grant { terms, .. } => {
-                let rules = needed_if(terms.needs_rules_v5(), V5).max(needed_if(
-                    terms.deeds.contains(&ScriptOperation::Canary),
-                    V3,
-                ));
-                let rules = rules.max(needed_if(terms.is_housekeeping(), V6));
-                declare("GrantScript", Kind::ScriptGrantApproved, rules, Nothing).plain()
+            Self::Grant { .. } => {
+                declare("GrantScript", Kind::ScriptGrantApproved, Nothing).plain()
             }
             Self::Withdraw { grant, .. } => declare(
                 "WithdrawScriptGrant",
                 Kind::ScriptGrantWithdrawn,
-                V1,
                 Removes::Grant(*grant),
             )
             .plain(),
-            Self::Run { .. } => declare("ScriptRun", Kind::ScriptRun, V1, Nothing).plain(),
+            Self::Run { .. } => declare("ScriptRun", Kind::ScriptRun, Nothing).plain(),
             // A canary has no access.
-            Self::ResetCanary {
-                account,
-                mailed,
-                issued,
-            } => {
-                let rules = V3.max(needed_if(*account == AccountId::restore_canary(), V8));
-                declare("ResetCanary", Kind::OtpRevoked, rules, Nothing).encrypted([mailed, issued])
+            Self::ResetCanary { mailed, issued, .. } => {
+                declare("ResetCanary", Kind::OtpRevoked, Nothing).encrypted([mailed, issued])
             }
-            Self::RecordDrill(result) => {
-                let is_shadow = result.kind == drill::DrillKind::Shadow;
-                let is_new = result.not_tested.is_some()
-                    || result.ended.is_some()
-                    || result.kind == drill::DrillKind::Restore;
-                let rules = V3.max(needed_if(is_shadow, V5)).max(needed_if(is_new, V8));
-                declare("RecordDrill", Kind::DrillRecorded, rules, Nothing).plain()
-            }
+            Self::RecordDrill(_) => declare("RecordDrill", Kind::DrillRecorded, Nothing).plain(),
         }
     }
 

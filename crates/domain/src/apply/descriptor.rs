@@ -10,9 +10,6 @@ pub(crate) struct Descriptor<'a> {
     pub(crate) method: &'static str,
     /// Its audit kind if it is rejected.
     pub(crate) kind: Kind,
-    /// The lowest rules version that accepts it. A new command needs the newest, because older nodes
-    /// cannot decode it.
-    pub(crate) rules: u32,
     /// Whose access it can remove (I13).
     pub(crate) removes: Removes<'a>,
     /// The encrypted values that it would add to the state. Their keys must not be retired.
@@ -26,13 +23,11 @@ pub(crate) struct PartialDescriptor<'a>(Descriptor<'a>);
 pub(crate) fn declare<'a>(
     method: &'static str,
     kind: Kind,
-    rules: u32,
     removes: Removes<'a>,
 ) -> PartialDescriptor<'a> {
     PartialDescriptor(Descriptor {
         method,
         kind,
-        rules,
         removes,
         encrypted: Vec::new(),
     })

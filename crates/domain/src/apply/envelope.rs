@@ -9,7 +9,6 @@ use crate::access::{approval, policy};
 use crate::access::{keys, registration, script, update};
 use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::request;
-use crate::apply::rules::{V1, V2, V3, V5, V6, V7, V8, needed_if};
 use crate::audit::Kind;
 use crate::audit::outage::Outage;
 use crate::auth::authenticator::allow_list;
@@ -137,12 +136,6 @@ impl Command {
         self.descriptor().method
     }
 
-    /// The lowest rules version that a line needs before it accepts this command.
-    #[must_use]
-    pub fn rules_needed(&self) -> u32 {
-        self.descriptor().rules
-    }
-
     /// Whether the command can take access away.
     #[must_use]
     pub fn may_remove_access(&self) -> bool {
@@ -151,48 +144,21 @@ impl Command {
 
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::SetCalendar(calendar) => {
-                let rules = needed_if(calendar.needs_rules_v2(), V2)
-                    .max(needed_if(calendar.needs_rules_v3(), V3))
-                    .max(needed_if(calendar.roles_undecided, V5))
-                    .max(needed_if(calendar.needs_rules_v6(), super::rules::V6));
-                declare("SetCalendar", Kind::CalendarSet, rules, Removes::Nothing).plain()
+            Self::SetCalendar(_) => {
+                declare("SetCalendar", Kind::CalendarSet, Removes::Nothing).plain()
             }
-            Self::SetPolicy { policy, .. } => {
-                let adds_language = policy.institution().added_languages().next().is_some();
-                let needs_v3 = policy.institution.is_some() || policy.has_drill_settings();
-                let rules = needed_if(policy.totp_early_ms > 0, V2)
-                    .max(needed_if(needs_v3, V3))
-                    .max(needed_if(policy.has_authenticator_settings(), V5))
-                    .max(needed_if(
-                        allow_list::is_enforced(policy)
-                            || adds_language
-                            || policy.credential_import_closed
-                            || policy.self_service_reset,
-                        V6,
-                    ))
-                    .max(needed_if(policy.two_operator_waivers, V7))
-                    .max(needed_if(policy.has_routine_controls(), V8));
-                declare("SetPolicy", Kind::PolicySet, rules, Removes::Policy).plain()
+            Self::SetPolicy { .. } => {
+                declare("SetPolicy", Kind::PolicySet, Removes::Policy).plain()
             }
-            Self::SetRevocationList(list) => {
-                let rules =
-                    needed_if(list.needs_rules_v2(), V2).max(needed_if(list.needs_rules_v5(), V5));
-                declare(
-                    "SetRevocationList",
-                    Kind::RevocationListSet,
-                    rules,
-                    Removes::Cards(list),
-                )
-                .plain()
-            }
-            Self::Promote(_) => declare("Promote", Kind::Promoted, V1, Removes::Nothing).plain(),
+            Self::SetRevocationList(list) => declare(
+                "SetRevocationList",
+                Kind::RevocationListSet,
+                Removes::Cards(list),
+            )
+            .plain(),
+            Self::Promote(_) => declare("Promote", Kind::Promoted, Removes::Nothing).plain(),
             Self::Signed(signed) => signed.command.descriptor(),
-            Self::Partial(update) => {
-                let mut descriptor = update.command.descriptor();
-                descriptor.rules = descriptor.rules.max(V7);
-                descriptor
-            }
+            Self::Partial(update) => update.command.descriptor(),
             Self::WithdrawApproval(_) => approval::Withdrawal::descriptor(),
             Self::RecordOutage(_) => Outage::descriptor(),
             Self::Cluster(command) => command.descriptor(),

@@ -328,9 +328,6 @@ fn execute(
             }
         }
     }
-    if let Err(rejection) = state.require_rules(descriptor.rules) {
-        return Effect::rejected(rejection, Event::new(descriptor.kind));
-    }
     if let Some(key) = keys::retired_key_in(state, descriptor) {
         let event = Event::new(descriptor.kind);
         return Effect::rejected(Rejection::KeyRetired { key }, event);

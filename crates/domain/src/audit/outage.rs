@@ -12,7 +12,6 @@ use crate::access::registration::{CallerId, Registration, Retired};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::V8;
 use crate::apply::{Context, Effect};
 use crate::auth::portal::Portal;
 use crate::line::LineId;
@@ -131,7 +130,7 @@ impl Outage {
     }
 
     pub(crate) fn descriptor<'a>() -> Descriptor<'a> {
-        declare("RecordOutage", Kind::OutageRecorded, V8, Nothing).plain()
+        declare("RecordOutage", Kind::OutageRecorded, Nothing).plain()
     }
 
     /// Applies the leader's record. The nodes' own outages are recorded in order, so that a new leader

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::V1;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::factor::{ChannelKind, Factor, Method};
@@ -459,8 +458,8 @@ impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
             // It ends only tokens or single-use codes, none of which survives dropped history.
-            Self::End { .. } => declare("EndToken", Kind::LoggedOut, V1, Nothing).plain(),
-            Self::Touch { .. } => declare("TouchToken", Kind::TokenTouched, V1, Nothing).plain(),
+            Self::End { .. } => declare("EndToken", Kind::LoggedOut, Nothing).plain(),
+            Self::Touch { .. } => declare("TouchToken", Kind::TokenTouched, Nothing).plain(),
         }
     }
 }

@@ -13,7 +13,6 @@ use crate::access::registration::validate_reason;
 use crate::access::{approval, canary};
 use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{V3, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind, RepeatReason};
 use crate::directory::account::{Account, By, Status, review};
@@ -166,24 +165,18 @@ pub enum Command {
 impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            // A canary's other commands are refused until canaries are enabled, so need no version.
-            Self::Suspend { participant, .. } => {
-                let rules = needed_if(participant.is_canary(), V3);
-                declare(
-                    "SuspendParticipant",
-                    Kind::ParticipantSuspended,
-                    rules,
-                    Removes::Participant,
-                )
-                .plain()
-            }
+            Self::Suspend { .. } => declare(
+                "SuspendParticipant",
+                Kind::ParticipantSuspended,
+                Removes::Participant,
+            )
+            .plain(),
             Self::Say { act, .. } => {
                 let method = match act.wanted {
                     ParticipantChange::Resume => "ResumeParticipant",
                     ParticipantChange::Delete => "DeleteParticipant",
                 };
-                let rules = needed_if(act.participant.is_canary(), V3);
-                declare(method, Kind::ActApproved, rules, Removes::Participant).plain()
+                declare(method, Kind::ActApproved, Removes::Participant).plain()
             }
         }
     }

@@ -14,7 +14,6 @@ use crate::access::registration::{CallerId, OPERATORS_MIN, validate_reason};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::V6;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind, RepeatReason};
 use crate::line::LineId;
@@ -63,18 +62,12 @@ impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
             // It copies its removals from the must-repeat items.
-            Self::Record { items, changes, .. } => {
-                use crate::apply::rules::{V7, V8, needed_if};
-                let rules = needed_if(items.iter().any(super::key::is_retirement), V7)
-                    .max(needed_if(changes.is_some(), V8))
-                    .max(V6);
-                declare("RecordRemovals", Kind::DroppedRecordsRead, rules, Nothing).plain()
+            Self::Record { items, .. } => {
+                declare("RecordRemovals", Kind::DroppedRecordsRead, Nothing).plain()
             }
             // It copies its removals from the must-repeat items.
-            Self::Repeat { .. } => {
-                declare("RepeatRemovals", Kind::HoldsAnswered, V6, Nothing).plain()
-            }
-            Self::Waive { .. } => declare("WaiveRemovals", Kind::ActApproved, V6, Nothing).plain(),
+            Self::Repeat { .. } => declare("RepeatRemovals", Kind::HoldsAnswered, Nothing).plain(),
+            Self::Waive { .. } => declare("WaiveRemovals", Kind::ActApproved, Nothing).plain(),
         }
     }
 }

@@ -32,7 +32,6 @@ use crate::apply::descriptor::{
     Removes::{self, Nothing},
     declare,
 };
-use crate::apply::rules::{V5, V6, V7, V8};
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
 use crate::auth::token::TokenId;
@@ -306,77 +305,49 @@ impl Command {
 
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Register {
-                settings,
-                overlap_s,
-                ..
-            } => declare(
+            Self::Register { settings, .. } => declare(
                 "RegisterApplication",
                 Kind::ActApproved,
-                if settings.accepts_machines() {
-                    V8
-                } else if settings.confirms_logins() {
-                    V7
-                } else if settings.has_options() || overlap_s.is_some() {
-                    V6
-                } else {
-                    V5
-                },
                 Removes::Application(&settings.id),
             )
             .plain(),
             Self::Retire { application, .. } => declare(
                 "RetireClient",
                 Kind::ClientRetired,
-                V5,
                 Removes::Application(application),
             )
             .plain(),
             Self::EndOverlap { application, .. } => declare(
                 "EndSecretOverlap",
                 Kind::SecretOverlapEnded,
-                V6,
                 Removes::Application(application),
             )
             .plain(),
-            Self::Admit { .. } => declare("AdmitClient", Kind::ActApproved, V6, Nothing).plain(),
-            Self::AddKey(..) => {
-                declare("AddSigningKey", Kind::SigningKeyAdded, V5, Nothing).plain()
-            }
-            Self::Authorize(new) => {
-                let rules = if new.is_confirmed {
-                    V7
-                } else if new.request.is_silent || new.request.reports_phr {
-                    V6
-                } else {
-                    V5
-                };
-                declare("Authorize", Kind::ClientAuthorized, rules, Nothing).plain()
-            }
-            Self::Redeem(..) => declare("RedeemCode", Kind::ClientTokenIssued, V5, Nothing).plain(),
+            Self::Admit { .. } => declare("AdmitClient", Kind::ActApproved, Nothing).plain(),
+            Self::AddKey(..) => declare("AddSigningKey", Kind::SigningKeyAdded, Nothing).plain(),
+            Self::Authorize(_) => declare("Authorize", Kind::ClientAuthorized, Nothing).plain(),
+            Self::Redeem(..) => declare("RedeemCode", Kind::ClientTokenIssued, Nothing).plain(),
             Self::Refresh { .. } => {
-                declare("RefreshToken", Kind::ClientTokenIssued, V5, Nothing).plain()
+                declare("RefreshToken", Kind::ClientTokenIssued, Nothing).plain()
             }
             // It ends only tokens or single-use codes, none of which survives dropped history.
             Self::Revoke { .. } => {
-                declare("RevokeClientToken", Kind::ClientTokenRevoked, V5, Nothing).plain()
+                declare("RevokeClientToken", Kind::ClientTokenRevoked, Nothing).plain()
             }
             Self::UseAssertion(..) => {
-                declare("UseAssertion", Kind::ClientAuthenticated, V5, Nothing).plain()
+                declare("UseAssertion", Kind::ClientAuthenticated, Nothing).plain()
             }
             Self::Continue { .. } => {
-                declare("ContinueLogin", Kind::LoginContinued, V5, Nothing).plain()
+                declare("ContinueLogin", Kind::LoginContinued, Nothing).plain()
             }
-            Self::Report { .. } => {
-                declare("ReportLogouts", Kind::LogoutsReported, V5, Nothing).plain()
-            }
+            Self::Report { .. } => declare("ReportLogouts", Kind::LogoutsReported, Nothing).plain(),
             Self::EndRefused(..) => {
-                declare("EndRefusedLogins", Kind::LoginsExpired, V5, Nothing).plain()
+                declare("EndRefusedLogins", Kind::LoginsExpired, Nothing).plain()
             }
             Self::IssueMachineToken(..) => {
-                declare("IssueMachineToken", Kind::MachineTokenIssued, V8, Nothing).plain()
+                declare("IssueMachineToken", Kind::MachineTokenIssued, Nothing).plain()
             }
-            Self::Sweep => declare("SweepLogins", Kind::LoginsExpired, V5, Nothing).plain(),
+            Self::Sweep => declare("SweepLogins", Kind::LoginsExpired, Nothing).plain(),
         }
     }
 }

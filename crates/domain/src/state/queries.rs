@@ -187,16 +187,6 @@ impl State {
         Rules::from_version(self.header.rules_version)
     }
 
-    /// Checks that this line's rules version is at least `version`, which a command needs.
-    ///
-    /// # Errors
-    /// `UpgradeIncomplete` if the line's version is older.
-    pub fn require_rules(&self, version: u32) -> Result<(), Rejection> {
-        (self.header.rules_version >= version)
-            .then_some(())
-            .ok_or(Rejection::UpgradeIncomplete { needed: version })
-    }
-
     /// Iterates over access removals that await review or were recently reviewed, oldest first.
     pub fn reviews(&self, now: UnixMs) -> impl Iterator<Item = &Review> {
         let all = self.reviews.iter();

@@ -14,7 +14,6 @@ use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules;
 use crate::apply::rules::Rules;
-use crate::apply::rules::{V1, V2, V6};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind, retention};
 use crate::auth::authenticator::{allow_list, passkey};
@@ -307,27 +306,23 @@ pub enum Command {
 impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Found(..) => declare("Found", Kind::Founded, V1, Nothing).plain(),
+            Self::Found(..) => declare("Found", Kind::Founded, Nothing).plain(),
             Self::AdvanceClock { .. } => {
-                declare("AdvanceClock", Kind::ClockAdvanced, V1, Nothing).plain()
+                declare("AdvanceClock", Kind::ClockAdvanced, Nothing).plain()
             }
-            Self::BackUp { .. } => declare("BackUp", Kind::BackupTaken, V1, Nothing).plain(),
+            Self::BackUp { .. } => declare("BackUp", Kind::BackupTaken, Nothing).plain(),
             Self::BackupVerified { .. } => {
-                declare("VerifyBackup", Kind::BackupVerified, V6, Nothing).plain()
+                declare("VerifyBackup", Kind::BackupVerified, Nothing).plain()
             }
             Self::ApproveRecovery { .. } => {
-                declare("ApproveRecovery", Kind::ActApproved, V6, Nothing).plain()
+                declare("ApproveRecovery", Kind::ActApproved, Nothing).plain()
             }
             Self::Recover(batch) => {
-                declare("Recover", Kind::AccountRecovered, V6, Nothing).encrypted(batch.secrets())
+                declare("Recover", Kind::AccountRecovered, Nothing).encrypted(batch.secrets())
             }
             Self::Retention(command) => command.descriptor(),
-            Self::RaiseRules { .. } => {
-                declare("RaiseRules", Kind::RulesRaised, V1, Nothing).plain()
-            }
-            Self::RepairClock(..) => {
-                declare("RepairClock", Kind::ClockRepaired, V2, Nothing).plain()
-            }
+            Self::RaiseRules { .. } => declare("RaiseRules", Kind::RulesRaised, Nothing).plain(),
+            Self::RepairClock(..) => declare("RepairClock", Kind::ClockRepaired, Nothing).plain(),
         }
     }
 }

@@ -11,7 +11,6 @@ use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
-use crate::apply::rules::{V1, V5};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind};
 use crate::line::LineId;
@@ -148,10 +147,10 @@ pub enum Command {
 impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Degrade => declare("Degrade", Kind::ProtectionDegraded, V1, Nothing).plain(),
-            Self::Recover => declare("Recover", Kind::ProtectionRecovered, V1, Nothing).plain(),
+            Self::Degrade => declare("Degrade", Kind::ProtectionDegraded, Nothing).plain(),
+            Self::Recover => declare("Recover", Kind::ProtectionRecovered, Nothing).plain(),
             Self::Confirm(..) => {
-                declare("ConfirmProtection", Kind::ProtectionConfirmed, V5, Nothing).plain()
+                declare("ConfirmProtection", Kind::ProtectionConfirmed, Nothing).plain()
             }
         }
     }

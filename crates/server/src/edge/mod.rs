@@ -499,6 +499,8 @@ impl Edge {
     ) -> Result<AppliedCommand, Refusal> {
         let id = line.reference().line;
         let now = self.now(&state);
+        domain::apply::rules::admit(&state, &command)
+            .map_err(|rejection| Refusal::rejected(rejection, now))?;
         let comparison = Comparison::begin(self, call, || Arc::clone(&state), &command);
         let mut state = State::clone(&state);
         let mut at = state.header().applied;

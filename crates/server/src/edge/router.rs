@@ -11,6 +11,7 @@ use consensus::replication::line;
 use consensus::{Line, Node};
 use domain::apply::outcome::{self, Outcome};
 use domain::apply::planted::{self, Fault};
+use domain::apply::rules;
 use domain::schedule::session::{Phase, Plan, shadow, withdrawn};
 use domain::{CentreName, LineId, NodeId, Rejection, SessionId, State, UnixMs};
 use futures::FutureExt;
@@ -114,6 +115,15 @@ impl LineRouter {
     /// If the RPC runs on the line that serves logins: `CLOCK_OFF`, `CENTRE_NOT_SERVING`,
     /// `BRANCH_OPEN`, `CENTRE_CHANGING`, and `SESSION_CLOSED` for front ends.
     pub fn line(&self, call: &CallHead) -> Result<Line, Refusal> {
+        let line = self.route(call)?;
+        // A leader of this release would have raised the rules, or closed the branch.
+        if call.rpc.line == Target::Serving && rules::is_below_floor(&line.state()) {
+            return Err(self.line_error(&line, line::Error::NoLeader));
+        }
+        Ok(line)
+    }
+
+    fn route(&self, call: &CallHead) -> Result<Line, Refusal> {
         match call.rpc.line {
             Target::Main => Ok(self
                 .fallback_branch(call)
@@ -135,7 +145,7 @@ impl LineRouter {
 
     /// Whether a removal of access for the serving line reached the main line after a session's
     /// boundary. A paused main line still accepts it, but the branch that now serves holds it only a
-    /// moment later, and under rules version 6 not at all.
+    /// moment later.
     pub(super) fn missed_branch(call: &CallHead, line: &Line, outcome: &Outcome) -> bool {
         let is_in_effect = match &outcome.result {
             outcome::Result::Done(_) => true,
@@ -164,8 +174,7 @@ impl LineRouter {
         if !may_fall_back || self.has_leader(&self.node.main()) {
             return None;
         }
-        let branch = self.chosen_branch().ok();
-        let branch = branch.filter(|branch| branch.state().rules().retires_on_branches())?;
+        let branch = self.chosen_branch().ok()?;
         if !call.rpc.writes {
             let _first_read_counts = call.read_consistency.set(ReadConsistency::Local);
         }

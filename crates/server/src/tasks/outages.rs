@@ -150,7 +150,7 @@ async fn check(edge: &Edge) -> Check {
 fn cause(edge: &Edge, main: &State, now: UnixMs) -> OutageReason {
     match Service::current(edge) {
         Service::Down(_, cause) => match cause {
-            OutageCause::NoLeader => OutageReason::NoLeader,
+            OutageCause::NoLeader | OutageCause::OldRules => OutageReason::NoLeader,
             OutageCause::NoLease => OutageReason::NoLease,
             OutageCause::Unopened | OutageCause::NotStarted => OutageReason::Unopened,
             OutageCause::AwaitsRollover(_) => OutageReason::Rollover,

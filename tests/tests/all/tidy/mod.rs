@@ -3,6 +3,7 @@
 mod advice;
 mod catalogues;
 mod layout;
+mod old_rules;
 mod reasons;
 mod sentences;
 

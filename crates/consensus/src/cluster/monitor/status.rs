@@ -159,6 +159,7 @@ fn line_status(node: &Node, line: &Line) -> peer::LineStatus {
                 false => age.as_millis().try_into().unwrap_or(u64::MAX),
             }),
         has_lost_lease: line.lease().is_lost(),
+        is_below_floor: domain::apply::rules::is_below_floor(&line.state()),
     }
 }
 

@@ -129,9 +129,7 @@ impl SecondaryProgress {
         state.founding()?;
         let mode = state.policy().protection;
         let promise = state.header().protection;
-        if state.rules().logs_mode_confirmations()
-            && (1..=self.persisted).contains(&promise.promised_until())
-        {
+        if (1..=self.persisted).contains(&promise.promised_until()) {
             return Some(protection::Command::Confirm(self.persisted));
         }
         if promise.degraded_since.is_some() {

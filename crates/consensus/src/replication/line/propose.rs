@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use domain::apply::outcome;
+use domain::apply::rules;
 use domain::primitives::encoding;
 use domain::topology::cluster;
 use domain::{Actor, Command, Envelope, LineId, Outcome};
@@ -51,10 +52,9 @@ impl Line {
         if !self.clock_was_ok() {
             return Err(Error::ClockOff);
         }
-        // Reject a command that is too new for the cluster before it enters the log, because a node
-        // with an older binary could not even decode the entry.
+        // Check before forwarding, because a leader of another release would not.
         let state = self.state();
-        if let Err(rejection) = state.require_rules(proposal.command.rules_needed()) {
+        if let Err(rejection) = rules::admit(&state, &proposal.command) {
             return Ok(Outcome {
                 at: state.header().applied,
                 clock: state.header().clock,
@@ -171,6 +171,10 @@ impl Line {
         if !self.has_begun() && !matches!(proposal.command, Command::Promote(_)) {
             return Attempt::Retry;
         }
+        // A new leader below the floor raises the rules at once, and that entry must come first.
+        if rules::admit(&self.state(), &proposal.command).is_err() {
+            return Attempt::Retry;
+        }
         let Some(_in_flight) = self.group().begin_write() else {
             return Attempt::Retry;
         };
@@ -227,10 +231,7 @@ impl Line {
             line: self.inner.reference.line.clone(),
             request: proposal.request,
             command: proposal.command,
-            // An older node would drop the field when it stores the entry.
-            address: proposal
-                .address
-                .filter(|_| self.state().rules().records_facts()),
+            address: proposal.address,
         };
         let bytes = encoding::with_encoded(&envelope, <[u8]>::len);
         if bytes > ENVELOPE_BYTES_MAX + domain::auth::revocation::bytes_in(&envelope.command) {

@@ -6,7 +6,6 @@ use super::{Act, Approval, ApprovalMap, ID_DIGITS};
 use crate::access::registration::validate_reason;
 use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::V8;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind};
 use crate::line::LineId;
@@ -31,7 +30,6 @@ impl Withdrawal {
         declare(
             "WithdrawApproval",
             Kind::ApprovalWithdrawn,
-            V8,
             Removes::Nothing,
         )
         .plain()

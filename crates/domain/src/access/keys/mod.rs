@@ -19,7 +19,6 @@ pub use ciphertext::{Reencrypted, SecretLocation, account_secrets_mut};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{V1, V5};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind};
 use crate::auth::attempts::FORGOTTEN_AFTER_MS;
@@ -194,17 +193,15 @@ pub enum Command {
 impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Announce { .. } => {
-                declare("AnnounceKey", Kind::KeyAnnounced, V1, Nothing).plain()
-            }
-            Self::Prove { .. } => declare("ProveKey", Kind::KeyProved, V1, Nothing).plain(),
-            Self::Use { .. } => declare("UseKey", Kind::KeyUsed, V1, Nothing).plain(),
-            Self::Reencrypt { values, .. } => declare("Reseal", Kind::ValuesResealed, V1, Nothing)
+            Self::Announce { .. } => declare("AnnounceKey", Kind::KeyAnnounced, Nothing).plain(),
+            Self::Prove { .. } => declare("ProveKey", Kind::KeyProved, Nothing).plain(),
+            Self::Use { .. } => declare("UseKey", Kind::KeyUsed, Nothing).plain(),
+            Self::Reencrypt { values, .. } => declare("Reseal", Kind::ValuesResealed, Nothing)
                 .encrypted(values.iter().map(|value| &value.ciphertext)),
             // `removal::key` reads the removal from the record, so that older trails show it too.
-            Self::Retire { .. } => declare("RetireKey", Kind::KeyRetired, V1, Nothing).plain(),
+            Self::Retire { .. } => declare("RetireKey", Kind::KeyRetired, Nothing).plain(),
             Self::RegisterNode { .. } => {
-                declare("RegisterNodeKey", Kind::NodeKeyRegistered, V5, Nothing).plain()
+                declare("RegisterNodeKey", Kind::NodeKeyRegistered, Nothing).plain()
             }
         }
     }

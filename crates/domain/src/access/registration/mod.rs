@@ -30,7 +30,6 @@ use crate::apply::descriptor::{
 };
 use crate::apply::envelope::{Actor, Command as AnyCommand};
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{V1, V5, V7, V8, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind, outage, retention};
 use crate::auth::portal::Portal;
@@ -196,24 +195,18 @@ pub enum Command {
 impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Register { registering, .. } => {
-                let rules = needed_if(registering.drill, V5)
-                    .max(needed_if(registering.limited, V7))
-                    .max(needed_if(!registering.lifts.is_empty(), V8));
-                declare(
-                    "Register",
-                    Kind::RegistrationApproved,
-                    rules,
-                    Removes::Caller(&registering.holder),
-                )
-                .plain()
-            }
+            Self::Register { registering, .. } => declare(
+                "Register",
+                Kind::RegistrationApproved,
+                Removes::Caller(&registering.holder),
+            )
+            .plain(),
             Self::Retire { holder, .. } => {
-                declare("Retire", Kind::CallerRetired, V1, Removes::Caller(holder)).plain()
+                declare("Retire", Kind::CallerRetired, Removes::Caller(holder)).plain()
             }
             // A caller must be retired before it is deleted.
             Self::Delete { .. } => {
-                declare("DeleteCaller", Kind::RegistrationApproved, V1, Nothing).plain()
+                declare("DeleteCaller", Kind::RegistrationApproved, Nothing).plain()
             }
         }
     }

@@ -147,11 +147,6 @@ pub struct Report {
 }
 
 impl Report {
-    /// Whether a node before rules version 7 could not read it.
-    pub(crate) fn names_folder(&self) -> bool {
-        self.observed == Observation::Mail(Cause::MailInFolder)
-    }
-
     pub(crate) fn kind(&self) -> Kind {
         match self.observed {
             Observation::Mail(_) => Kind::CodeMailed,

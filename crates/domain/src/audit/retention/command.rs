@@ -11,7 +11,6 @@ use crate::access::script::{self, ScriptOperation};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::V6;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Head, Kind};
 use crate::line::LineId;
@@ -200,7 +199,7 @@ impl Command {
             Self::Hold(_) => ("PlaceLegalHold", Kind::LegalHoldPlaced),
             Self::Prune(_) => ("PruneAudit", Kind::AuditArchived),
         };
-        declare(method, kind, V6, Nothing).plain()
+        declare(method, kind, Nothing).plain()
     }
 
     pub(crate) fn apply(&self, state: &mut State, context: &Context<'_>) -> Effect {

@@ -7,7 +7,6 @@ use super::{Act, Kind, PROCEDURES_MAX, Reason, count_failure, own_procedure};
 use crate::access::keys::ciphertext::in_channel;
 use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::V5;
 use crate::apply::{Context, Effect};
 use crate::audit::{self, Event};
 use crate::auth::authenticator::passkey::{self, SecondHalf};
@@ -77,35 +76,30 @@ impl Operation {
             Self::BeginAddition { channel, .. } => declare(
                 "BeginAddAuthenticator",
                 audit::Kind::AdditionBegun,
-                V5,
                 Removes::Authenticators,
             )
             .encrypted(in_channel(channel).map(|(_, value)| value)),
             Self::ConfirmAddition { .. } => declare(
                 "ConfirmAddAuthenticator",
                 audit::Kind::AuthenticatorAdded,
-                V5,
                 Removes::Authenticators,
             )
             .plain(),
             Self::Rename { .. } => declare(
                 "RenameAuthenticator",
                 audit::Kind::AuthenticatorRenamed,
-                V5,
                 Removes::Authenticators,
             )
             .plain(),
             Self::Remove { .. } => declare(
                 "RemoveAuthenticator",
                 audit::Kind::AuthenticatorRemoved,
-                V5,
                 Removes::Authenticators,
             )
             .plain(),
             Self::SetRecoveryCodes { .. } => declare(
                 "CreateRecoveryCodes",
                 audit::Kind::RecoveryCodesCreated,
-                V5,
                 Removes::Authenticators,
             )
             .plain(),

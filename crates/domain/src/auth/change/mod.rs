@@ -18,7 +18,6 @@ use crate::apply::descriptor::{
     Removes::{self, Nothing},
     declare,
 };
-use crate::apply::rules::{V2, V5, V6, V7, V8, for_card, for_code, needed_if};
 use crate::audit::{self};
 use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::authenticator::passkey::Assertion;
@@ -247,61 +246,30 @@ pub enum StepUpProof {
 impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Password {
-                password,
-                kept,
-                is_refused,
-                ..
-            } => {
-                let rules = needed_if(kept.is_some(), V6).max(needed_if(*is_refused, V8));
-                declare(
-                    "ChangePassword",
-                    audit::Kind::PasswordChanged,
-                    rules,
-                    Removes::Authenticators,
-                )
-                .encrypted([password])
+            Self::Password { password, .. } => declare(
+                "ChangePassword",
+                audit::Kind::PasswordChanged,
+                Removes::Authenticators,
+            )
+            .encrypted([password]),
+            Self::BeginStepUp { code, .. } => {
+                declare("BeginStepUp", audit::Kind::StepUpBegun, Nothing).encrypted(code)
             }
-            Self::BeginStepUp { act, code, .. } => {
-                let rules = needed_if(
-                    matches!(
-                        act,
-                        Act::ManageAuthenticators | Act::ApproveChanges(_) | Act::ConfirmEmail(_)
-                    ),
-                    V5,
-                );
-                let rules = rules.max(needed_if(matches!(act, Act::IssueActivations(_)), V7));
-                declare("BeginStepUp", audit::Kind::StepUpBegun, rules, Nothing).encrypted(code)
+            Self::VerifyStepUp { .. } => {
+                declare("VerifyStepUp", audit::Kind::StepUpVerified, Nothing).plain()
             }
-            Self::VerifyStepUp { proof, .. } => {
-                let rules = match proof {
-                    StepUpProof::Card(card) => for_card(card.as_ref()),
-                    StepUpProof::RejectedCard(_) => V2,
-                    StepUpProof::Passkey(_) => V5,
-                    StepUpProof::Code(code) => for_code(code),
-                };
-                declare("VerifyStepUp", audit::Kind::StepUpVerified, rules, Nothing).plain()
-            }
-            Self::BeginReplacement { channel, .. } => {
-                let rules = needed_if(*channel == NewChannel::Passkey, V5);
-                declare(
-                    "BeginReplaceChannel",
-                    audit::Kind::ReplacementBegun,
-                    rules,
-                    Nothing,
-                )
-                .encrypted(in_channel(channel).map(|(_, value)| value))
-            }
-            Self::ConfirmReplacement { proof, .. } => {
-                let rules = for_code(proof);
-                declare(
-                    "ConfirmReplaceChannel",
-                    audit::Kind::ChannelReplaced,
-                    rules,
-                    Removes::Accounts,
-                )
-                .plain()
-            }
+            Self::BeginReplacement { channel, .. } => declare(
+                "BeginReplaceChannel",
+                audit::Kind::ReplacementBegun,
+                Nothing,
+            )
+            .encrypted(in_channel(channel).map(|(_, value)| value)),
+            Self::ConfirmReplacement { .. } => declare(
+                "ConfirmReplaceChannel",
+                audit::Kind::ChannelReplaced,
+                Removes::Accounts,
+            )
+            .plain(),
             Self::Authenticators { operation, .. } => operation.descriptor(),
         }
     }

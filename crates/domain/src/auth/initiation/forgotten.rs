@@ -10,7 +10,6 @@ use super::{HOUR_MS, SetUpTarget, activation};
 use crate::access::canary;
 use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{V6, V8};
 use crate::apply::{Context, Effect};
 use crate::audit::help_desk::{Cause, diagnose, set_up};
 use crate::audit::{Event, Kind};
@@ -121,25 +120,18 @@ impl Command {
             Self::Request { code, .. } => declare(
                 "RequestPasswordReset",
                 Kind::ActivationRequested,
-                V6,
                 Removes::Nothing,
             )
             .encrypted(code),
             Self::Begin { .. } => declare(
                 "BeginPasswordReset",
                 Kind::PasswordResetBegun,
-                V6,
                 Removes::Nothing,
             )
             .plain(),
-            Self::Confirm {
-                password,
-                is_refused,
-                ..
-            } => declare(
+            Self::Confirm { password, .. } => declare(
                 "ConfirmPasswordReset",
                 Kind::PasswordChanged,
-                if *is_refused { V8 } else { V6 },
                 Removes::Accounts,
             )
             .encrypted(password),

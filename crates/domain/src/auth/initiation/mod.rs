@@ -25,7 +25,6 @@ use crate::apply::descriptor::{
     declare,
 };
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{V1, V2, V5, V6, V7, V8, for_card, for_code, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
 use crate::audit::help_desk::{Cause, diagnose, set_up};
@@ -194,58 +193,26 @@ impl Command {
         match self {
             Self::Forgotten(step) => step.descriptor(),
             Self::Request { code, .. } => {
-                declare("RequestActivation", Kind::ActivationRequested, V1, Nothing).encrypted(code)
+                declare("RequestActivation", Kind::ActivationRequested, Nothing).encrypted(code)
             }
-            Self::Begin {
-                setting, second, ..
-            } => {
-                let rules = match (setting, second) {
-                    (_, SecondProof::Swapped) => V7,
-                    (SetUpTarget::ForgottenPassword(_), _) => V6,
-                    (SetUpTarget::Channel(NewChannel::Passkey) | SetUpTarget::Recovery(_), _)
-                    | (_, SecondProof::PasswordAndHalf { .. }) => V5,
-                    (_, SecondProof::CardSignature(card)) => for_card(card.as_ref()),
-                    (_, SecondProof::RejectedCard(_)) => V2,
-                    (
-                        _,
-                        SecondProof::CardPassword(_)
-                        | SecondProof::IssuedHalf { .. }
-                        | SecondProof::CurrentPassword(_),
-                    ) => V1,
-                };
-                declare("BeginInitiation", Kind::InitiationBegun, rules, Nothing)
+            Self::Begin { setting, .. } => {
+                declare("BeginInitiation", Kind::InitiationBegun, Nothing)
                     .encrypted(in_setting(setting).map(|(_, value)| value))
             }
-            Self::Confirm {
-                proof, password, ..
-            } => {
-                let rules = for_code(proof);
-                declare(
-                    "ConfirmInitiation",
-                    Kind::Initiated,
-                    rules,
-                    Removes::Authenticators,
-                )
-                .encrypted(password)
-            }
-            Self::ConfirmWith {
-                additions,
-                password,
-                is_refused,
-                ..
-            } => {
-                let rules = if additions.is_confirmed { V6 } else { V5 };
-                let rules = rules.max(needed_if(*is_refused, V8));
-                declare(
-                    "ConfirmInitiation",
-                    Kind::Initiated,
-                    rules,
-                    Removes::Authenticators,
-                )
-                .encrypted(password)
-            }
+            Self::Confirm { password, .. } => declare(
+                "ConfirmInitiation",
+                Kind::Initiated,
+                Removes::Authenticators,
+            )
+            .encrypted(password),
+            Self::ConfirmWith { password, .. } => declare(
+                "ConfirmInitiation",
+                Kind::Initiated,
+                Removes::Authenticators,
+            )
+            .encrypted(password),
             // It ends only tokens or single-use codes, none of which survives dropped history.
-            Self::Recover(request) => declare("BeginRecovery", Kind::RecoveryCodeUsed, V5, Nothing)
+            Self::Recover(request) => declare("BeginRecovery", Kind::RecoveryCodeUsed, Nothing)
                 .encrypted(in_channel(&request.channel).map(|(_, value)| value)),
         }
     }

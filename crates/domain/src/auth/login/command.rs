@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{PasskeyLogin, Subject};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
-use crate::apply::rules::{V1, V2, V5, V6, V7, for_card, for_code, needed_if};
 use crate::audit::Kind;
 use crate::audit::help_desk::{LookUp, Report};
 use crate::auth::authenticator::passkey::Assertion;
@@ -109,38 +108,20 @@ pub enum Proof {
 impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Begin { option, code, .. } => {
-                let rules = needed_if(matches!(option, LandingOption::SingleSignOn { .. }), V5);
-                declare("BeginLogin", Kind::LoginBegun, rules, Nothing).encrypted(code)
+            Self::Begin { code, .. } => {
+                declare("BeginLogin", Kind::LoginBegun, Nothing).encrypted(code)
             }
             Self::Resend { code, .. } => {
-                declare("ResendCode", Kind::CodeResent, V1, Nothing).encrypted(code)
+                declare("ResendCode", Kind::CodeResent, Nothing).encrypted(code)
             }
-            Self::Verify { proof, browser, .. } => {
-                let rules = match proof {
-                    Proof::Card(card) => for_card(card.as_ref()),
-                    Proof::RejectedCard(_) => V2,
-                    Proof::Passkey(_) => V5,
-                    Proof::ExpiredCode { .. } => V6,
-                    Proof::Code(code) => for_code(code),
-                    Proof::None => V1,
-                };
-                let rules = rules.max(needed_if(browser.is_some(), V6));
-                declare("VerifyFactor", Kind::LoginVerified, rules, Nothing).plain()
-            }
-            Self::Unheard { .. } => declare("Unheard", Kind::AttemptsUnheard, V1, Nothing).plain(),
+            Self::Verify { .. } => declare("VerifyFactor", Kind::LoginVerified, Nothing).plain(),
+            Self::Unheard { .. } => declare("Unheard", Kind::AttemptsUnheard, Nothing).plain(),
             Self::Rehash { verifier, .. } => {
-                declare("Rehash", Kind::PasswordRehashed, V1, Nothing).encrypted([verifier])
+                declare("Rehash", Kind::PasswordRehashed, Nothing).encrypted([verifier])
             }
-            Self::Passkey(login) => {
-                let rules = if login.browser.is_some() { V6 } else { V5 };
-                declare("LogInWithPasskey", Kind::LoginVerified, rules, Nothing).plain()
-            }
-            Self::Report(report) => {
-                let rules = if report.names_folder() { V7 } else { V6 };
-                declare("ReportLogin", report.kind(), rules, Nothing).plain()
-            }
-            Self::LookUp(_) => declare("ExplainLogin", Kind::LoginLookedUp, V6, Nothing).plain(),
+            Self::Passkey(_) => declare("LogInWithPasskey", Kind::LoginVerified, Nothing).plain(),
+            Self::Report(report) => declare("ReportLogin", report.kind(), Nothing).plain(),
+            Self::LookUp(_) => declare("ExplainLogin", Kind::LoginLookedUp, Nothing).plain(),
         }
     }
 }

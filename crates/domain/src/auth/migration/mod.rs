@@ -19,7 +19,6 @@ use crate::apply::descriptor::{
     declare,
 };
 use crate::apply::outcome::Rejection;
-use crate::apply::rules::V1;
 use crate::audit::Kind;
 use crate::auth::factor::Method;
 use crate::directory::account::Account;
@@ -340,11 +339,10 @@ impl Command {
             Self::Say { change, .. } => declare(
                 "SayMigration",
                 Kind::MigrationProposed,
-                V1,
                 Removes::Methods(change),
             )
             .plain(),
-            Self::Enrol { .. } => declare("Enrol", Kind::EnrolmentSet, V1, Nothing).plain(),
+            Self::Enrol { .. } => declare("Enrol", Kind::EnrolmentSet, Nothing).plain(),
         }
     }
 }

@@ -328,12 +328,6 @@ impl List {
         order(self) > order(other)
     }
 
-    pub(crate) fn needs_rules_v2(&self) -> bool {
-        self.partition.is_some()
-            || self.long_number.is_some()
-            || self.serials.len() > REVOKED_MAX_V1
-    }
-
     fn key(&self) -> ListKey {
         let partition = self.partition.as_ref().map(Partition::id);
         (self.issuer.id, partition, self.delta.is_some())

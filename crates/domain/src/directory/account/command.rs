@@ -9,7 +9,6 @@ use crate::apply::descriptor::{
     Removes::{self, Nothing},
     declare,
 };
-use crate::apply::rules::{V1, V5, V6, V7, V8, for_new_account};
 use crate::audit::Kind;
 use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::factor::{Ciphertext, Method};
@@ -237,12 +236,11 @@ impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
             Self::ApproveImport { .. } => {
-                declare("ApproveImport", Kind::ActApproved, V1, Nothing).plain()
+                declare("ApproveImport", Kind::ActApproved, Nothing).plain()
             }
             Self::Import { accounts, .. } => {
-                let rules = accounts.iter().map(for_new_account).max().unwrap_or(V1);
                 let transfers = accounts.iter().filter_map(|row| row.transfer.as_ref());
-                declare("Import", Kind::AccountsImported, rules, Nothing).encrypted(
+                declare("Import", Kind::AccountsImported, Nothing).encrypted(
                     accounts
                         .iter()
                         .filter_map(imported_card_verifier)
@@ -250,83 +248,69 @@ impl Command {
                 )
             }
             Self::ImportRoles { .. } => {
-                declare("ImportRoles", Kind::AccountsImported, V5, Nothing).plain()
+                declare("ImportRoles", Kind::AccountsImported, Nothing).plain()
             }
             Self::RemoveRole { .. } => {
-                declare("RemoveRole", Kind::RoleRemoved, V5, Removes::Accounts).plain()
+                declare("RemoveRole", Kind::RoleRemoved, Removes::Accounts).plain()
             }
             Self::Suspend { .. } => {
-                declare("Suspend", Kind::AccountSuspended, V1, Removes::Accounts).plain()
+                declare("Suspend", Kind::AccountSuspended, Removes::Accounts).plain()
             }
-            Self::SuspendLeavers => declare(
-                "SuspendLeavers",
-                Kind::AccountSuspended,
-                V6,
-                Removes::Accounts,
-            )
-            .plain(),
-            Self::WarnUnused { .. } => {
-                declare("WarnUnused", Kind::UnusedWarned, V8, Nothing).plain()
+            Self::SuspendLeavers => {
+                declare("SuspendLeavers", Kind::AccountSuspended, Removes::Accounts).plain()
             }
-            Self::SuspendUnused(_) => declare(
-                "SuspendUnused",
-                Kind::AccountSuspended,
-                V8,
-                Removes::Accounts,
-            )
-            .plain(),
+            Self::WarnUnused { .. } => declare("WarnUnused", Kind::UnusedWarned, Nothing).plain(),
+            Self::SuspendUnused(_) => {
+                declare("SuspendUnused", Kind::AccountSuspended, Removes::Accounts).plain()
+            }
             Self::ReportStolen { .. } => declare(
                 "ReportAccountStolen",
                 Kind::AccountReportedStolen,
-                V6,
                 Removes::Accounts,
             )
             .plain(),
             Self::RevokeOtp { .. } => {
-                declare("RevokeOtp", Kind::OtpRevoked, V1, Removes::Accounts).plain()
+                declare("RevokeOtp", Kind::OtpRevoked, Removes::Accounts).plain()
             }
             Self::RevokeAuthenticator { .. } => declare(
                 "RevokeAuthenticator",
                 Kind::AuthenticatorRemoved,
-                V5,
                 Removes::Accounts,
             )
             .plain(),
             Self::RemoveKey { .. } => declare(
                 "RemoveMachineKey",
                 Kind::MachineKeyRemoved,
-                V8,
                 Removes::Accounts,
             )
             .plain(),
             Self::WarnOfKeyExpiry => {
-                declare("WarnOfKeyExpiry", Kind::MachineKeyExpiring, V8, Nothing).plain()
+                declare("WarnOfKeyExpiry", Kind::MachineKeyExpiring, Nothing).plain()
             }
             Self::RevokeCard { .. } => {
-                declare("RevokeCard", Kind::CardRevoked, V1, Removes::Accounts).plain()
+                declare("RevokeCard", Kind::CardRevoked, Removes::Accounts).plain()
             }
             Self::DisableMethod { .. } => {
-                declare("DisableMethod", Kind::MethodsSet, V1, Removes::Accounts).plain()
+                declare("DisableMethod", Kind::MethodsSet, Removes::Accounts).plain()
             }
-            Self::SetTitle { .. } => declare("SetTitle", Kind::AccountRenamed, V1, Nothing).plain(),
+            Self::SetTitle { .. } => declare("SetTitle", Kind::AccountRenamed, Nothing).plain(),
             Self::SetParticipant { .. } => {
-                declare("SetParticipant", Kind::ParticipantSet, V1, Nothing).plain()
+                declare("SetParticipant", Kind::ParticipantSet, Nothing).plain()
             }
             // It ends only tokens or single-use codes, none of which survives dropped history.
             Self::IssueActivationCode { code, .. } => {
-                declare("IssueActivationCode", Kind::ActivationIssued, V1, Nothing)
-                    .encrypted([code])
+                declare("IssueActivationCode", Kind::ActivationIssued, Nothing).encrypted([code])
             }
             // It ends only tokens or single-use codes, none of which survives dropped history.
             Self::IssueActivationCodes { codes, .. } => {
-                declare("IssueActivationCodes", Kind::ActivationIssued, V7, Nothing)
+                declare("IssueActivationCodes", Kind::ActivationIssued, Nothing)
                     .encrypted(codes.iter().map(|(_, code)| code))
             }
             // It ends only tokens or single-use codes, none of which survives dropped history.
-            Self::EndTokens { .. } => declare("EndTokens", Kind::TokensEnded, V1, Nothing).plain(),
-            Self::Review { .. } => declare("ReviewAct", Kind::ActReviewed, V1, Nothing).plain(),
+            Self::EndTokens { .. } => declare("EndTokens", Kind::TokensEnded, Nothing).plain(),
+            Self::Review { .. } => declare("ReviewAct", Kind::ActReviewed, Nothing).plain(),
             Self::RemindOfAccessReviews => {
-                declare("RemindOfAccessReviews", Kind::AccessReviewDue, V8, Nothing).plain()
+                declare("RemindOfAccessReviews", Kind::AccessReviewDue, Nothing).plain()
             }
         }
     }

@@ -12,7 +12,6 @@ use crate::apply::descriptor::{
     Removes::{self, Nothing},
     declare,
 };
-use crate::apply::rules::{V1, V2, V5, V6, V8, for_new_account, needed_if};
 use crate::audit;
 use crate::auth::change;
 use crate::auth::token::TokenId;
@@ -119,62 +118,37 @@ impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
             Self::Make { act, .. } => {
-                let rules = for_change(act);
-                declare(
-                    "MakeChangeRequest",
-                    audit::Kind::ChangeRequested,
-                    rules,
-                    Nothing,
-                )
-                .encrypted(requested_card_verifier(act))
+                declare("MakeChangeRequest", audit::Kind::ChangeRequested, Nothing)
+                    .encrypted(requested_card_verifier(act))
             }
             Self::Approve { .. } => declare(
                 "ApproveChangeRequest",
                 audit::Kind::ChangeApproved,
-                V1,
                 Removes::Accounts,
             )
             .plain(),
-            Self::Reject { .. } => declare(
-                "RejectChangeRequest",
-                audit::Kind::ChangeRejected,
-                V1,
-                Nothing,
-            )
-            .plain(),
+            Self::Reject { .. } => {
+                declare("RejectChangeRequest", audit::Kind::ChangeRejected, Nothing).plain()
+            }
             Self::Withdraw { .. } => declare(
                 "WithdrawChangeRequest",
                 audit::Kind::ChangeWithdrawn,
-                V1,
                 Nothing,
             )
             .plain(),
-            Self::MakeAddresses { .. } => declare(
-                "CreateEmailRequests",
-                audit::Kind::ChangeRequested,
-                V5,
-                Nothing,
-            )
-            .plain(),
-            Self::MakeGrants { .. } => declare(
-                "CreateRoleRequests",
-                audit::Kind::ChangeRequested,
-                V5,
-                Nothing,
-            )
-            .plain(),
+            Self::MakeAddresses { .. } => {
+                declare("CreateEmailRequests", audit::Kind::ChangeRequested, Nothing).plain()
+            }
+            Self::MakeGrants { .. } => {
+                declare("CreateRoleRequests", audit::Kind::ChangeRequested, Nothing).plain()
+            }
             // An administrator cannot register a card, so no joiner has an encrypted value.
-            Self::MakeStaffChanges { .. } => declare(
-                "CreateStaffRequests",
-                audit::Kind::ChangeRequested,
-                V6,
-                Nothing,
-            )
-            .plain(),
+            Self::MakeStaffChanges { .. } => {
+                declare("CreateStaffRequests", audit::Kind::ChangeRequested, Nothing).plain()
+            }
             Self::MakeConfirmations { .. } => declare(
                 "CreateConfirmationRequests",
                 audit::Kind::ChangeRequested,
-                V8,
                 Nothing,
             )
             .plain(),
@@ -184,7 +158,7 @@ impl Command {
                     Decision::Rejected { .. } => audit::Kind::ChangeRejected,
                     Decision::Withdrawn => audit::Kind::ChangeWithdrawn,
                 };
-                declare("DecideChangeRequests", kind, V5, Removes::Accounts).plain()
+                declare("DecideChangeRequests", kind, Removes::Accounts).plain()
             }
         }
     }
@@ -201,23 +175,5 @@ impl Command {
             | Self::MakeStaffChanges { token, .. }
             | Self::DecideMany { token, .. } => Some(token),
         }
-    }
-}
-
-fn for_change(act: &Act) -> u32 {
-    match act {
-        Act::Create(account) => for_new_account(account),
-        Act::GrantRole(_) => V5,
-        Act::AddKey(_) | Act::ConfirmAccess(_) => V8,
-        Act::SetLeavingDate(_) => V6,
-        Act::RegisterCard { number, .. } => needed_if(number.needs_rules_v2(), V2),
-        Act::Resume
-        | Act::Unlock(_)
-        | Act::SetEmail(_)
-        | Act::ResetPassword
-        | Act::ResetChannel
-        | Act::ResetBoth
-        | Act::Delete
-        | Act::AllowMethod(_) => V1,
     }
 }

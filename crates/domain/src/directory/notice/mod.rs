@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{V1, V5, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{self, Event};
 use crate::auth::token::TokenId;
@@ -382,16 +381,11 @@ pub enum Command {
 impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Remind { token, .. } => {
-                let rules = needed_if(token.is_some(), V5);
-                declare("Remind", audit::Kind::RemindersSent, rules, Nothing).plain()
-            }
+            Self::Remind { .. } => declare("Remind", audit::Kind::RemindersSent, Nothing).plain(),
             Self::NotifyDiscarded(..) => {
-                declare("TellForgotten", audit::Kind::ForgottenTold, V1, Nothing).plain()
+                declare("TellForgotten", audit::Kind::ForgottenTold, Nothing).plain()
             }
-            Self::Sent { .. } => {
-                declare("NoticeSent", audit::Kind::NoticeSent, V1, Nothing).plain()
-            }
+            Self::Sent { .. } => declare("NoticeSent", audit::Kind::NoticeSent, Nothing).plain(),
         }
     }
 }

@@ -140,11 +140,6 @@ impl Calendar {
         self
     }
 
-    /// Whether older nodes would misread this calendar.
-    pub(crate) fn needs_rules_v6(&self) -> bool {
-        !self.displaced.is_empty() || self.timetable.iter().any(|one| one.role.is_some())
-    }
-
     fn is_weekend(&self, weekday: Weekday) -> bool {
         match &self.weekend {
             Some(weekend) => weekend.contains(&weekday),
@@ -187,18 +182,8 @@ impl Calendar {
         }
     }
 
-    /// Whether this calendar uses features that a node limited to rules version 1 (release 0.1.0)
-    /// would misread.
-    #[must_use]
-    pub fn needs_rules_v2(&self) -> bool {
-        let mut days = self.timetable.iter().map(|session| session.day);
-        self.weekend_rules || days.any(|day| !self.days_named.contains(&day))
-    }
-
-    /// Whether this calendar uses features added in rules version 3, which older nodes would
-    /// misread.
-    #[must_use]
-    pub fn needs_rules_v3(&self) -> bool {
+    /// Whether a session can begin on another day than its own. Calendars of release 0.1.0 have none.
+    pub(crate) fn may_span_days(&self) -> bool {
         self.zone != Zone::HongKong
             || self.weekend.is_some()
             || self.always_open

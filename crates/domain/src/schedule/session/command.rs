@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::withdrawn::ReleaseGrounds;
 use super::{Act, Evidence, Fencing, rival, unplanned};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
-use crate::apply::rules::{V1, V5, V6, V7, V8, needed_if};
 use crate::audit;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{NodeId, SessionId};
@@ -182,76 +181,66 @@ pub enum Command {
 impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Approve { act, .. } => {
-                let rules = needed_if(matches!(act, Act::Resume(_)), V5);
-                declare("Approve", audit::Kind::ActApproved, rules, Nothing).plain()
-            }
+            Self::Approve { .. } => declare("Approve", audit::Kind::ActApproved, Nothing).plain(),
             Self::Open { .. } => {
-                declare("OpenSession", audit::Kind::SessionOpened, V1, Nothing).plain()
+                declare("OpenSession", audit::Kind::SessionOpened, Nothing).plain()
             }
             Self::ConfirmOpen { .. } => {
-                declare("ConfirmOpen", audit::Kind::SessionConfirmed, V1, Nothing).plain()
+                declare("ConfirmOpen", audit::Kind::SessionConfirmed, Nothing).plain()
             }
             Self::BranchStart { .. } => {
-                declare("BranchStart", audit::Kind::BranchStarted, V1, Nothing).plain()
+                declare("BranchStart", audit::Kind::BranchStarted, Nothing).plain()
             }
             Self::BeginUnplanned { .. } => {
-                declare("BeginUnplanned", audit::Kind::BranchStarted, V1, Nothing).plain()
+                declare("BeginUnplanned", audit::Kind::BranchStarted, Nothing).plain()
             }
             Self::Adopt { .. } => {
-                declare("AdoptSession", audit::Kind::SessionAdopted, V1, Nothing).plain()
+                declare("AdoptSession", audit::Kind::SessionAdopted, Nothing).plain()
             }
             Self::Start { .. } => {
-                declare("StartSession", audit::Kind::SessionStarted, V1, Nothing).plain()
+                declare("StartSession", audit::Kind::SessionStarted, Nothing).plain()
             }
             Self::Close { .. } => {
-                declare("CloseSession", audit::Kind::SessionClosed, V1, Nothing).plain()
+                declare("CloseSession", audit::Kind::SessionClosed, Nothing).plain()
             }
             // It copies its removals from the must-repeat items.
-            Self::RollOver { replies, .. } => {
-                let rules = needed_if(replies.values().any(|reply| *reply == Reply::Held), V6);
-                declare("RollOver", audit::Kind::RolledOver, rules, Nothing).plain()
-            }
+            Self::RollOver { .. } => declare("RollOver", audit::Kind::RolledOver, Nothing).plain(),
             Self::Abandon { .. } => {
-                declare("AbandonSession", audit::Kind::SessionAbandoned, V1, Nothing).plain()
+                declare("AbandonSession", audit::Kind::SessionAbandoned, Nothing).plain()
             }
-            Self::AnswerHolds { replies, .. } => {
-                let rules = needed_if(replies.values().any(|reply| *reply == Reply::Held), V6);
-                declare("AnswerHolds", audit::Kind::HoldsAnswered, rules, Nothing).plain()
+            Self::AnswerHolds { .. } => {
+                declare("AnswerHolds", audit::Kind::HoldsAnswered, Nothing).plain()
             }
             Self::OpenShadow { .. } => {
-                declare("OpenShadow", audit::Kind::SessionOpened, V5, Nothing).plain()
+                declare("OpenShadow", audit::Kind::SessionOpened, Nothing).plain()
             }
             Self::CancelShadow { .. } => {
-                declare("CancelShadow", audit::Kind::ShadowCancelled, V5, Nothing).plain()
+                declare("CancelShadow", audit::Kind::ShadowCancelled, Nothing).plain()
             }
             Self::DeferResume { .. } => {
-                declare("DeferResume", audit::Kind::ResumeDeferred, V5, Nothing).plain()
+                declare("DeferResume", audit::Kind::ResumeDeferred, Nothing).plain()
             }
             Self::AnnouncePrimaryOff { .. } => declare(
                 "AnnouncePrimaryOff",
                 audit::Kind::PrimaryOffAnnounced,
-                V6,
                 Nothing,
             )
             .plain(),
             Self::Skip { .. } => {
-                declare("SkipSession", audit::Kind::SessionMissed, V6, Nothing).plain()
+                declare("SkipSession", audit::Kind::SessionMissed, Nothing).plain()
             }
             Self::AbandonLost { .. } => {
-                declare("AbandonLost", audit::Kind::SessionAbandoned, V6, Nothing).plain()
+                declare("AbandonLost", audit::Kind::SessionAbandoned, Nothing).plain()
             }
-            Self::EndLease { .. } => {
-                declare("EndLease", audit::Kind::LeaseEnded, V7, Nothing).plain()
-            }
+            Self::EndLease { .. } => declare("EndLease", audit::Kind::LeaseEnded, Nothing).plain(),
             Self::ReleaseWindow { .. } => {
-                declare("ReleaseWindow", audit::Kind::WindowReleased, V8, Nothing).plain()
+                declare("ReleaseWindow", audit::Kind::WindowReleased, Nothing).plain()
             }
             Self::Miss { .. } => {
-                declare("MissSession", audit::Kind::SessionMissed, V5, Nothing).plain()
+                declare("MissSession", audit::Kind::SessionMissed, Nothing).plain()
             }
             Self::Resume { .. } => {
-                declare("ResumePrimary", audit::Kind::SessionAbandoned, V5, Nothing).plain()
+                declare("ResumePrimary", audit::Kind::SessionAbandoned, Nothing).plain()
             }
         }
     }

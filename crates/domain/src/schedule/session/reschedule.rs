@@ -203,8 +203,8 @@ impl TimetableChange<'_> {
     fn successor(&self, plan: &Plan) -> Option<Session> {
         plan.boundary.is_none().then_some(())?;
         let mut sessions = self.calendar.sessions_on(plan.session.day, &self.primary);
-        // Also look for an overnight session. Only calendars that need rules version 3 have any.
-        if self.state.calendar.needs_rules_v3() || self.calendar.needs_rules_v3() {
+        // Also look for an overnight session.
+        if self.state.calendar.may_span_days() || self.calendar.may_span_days() {
             sessions.extend(self.calendar.session_at(self.now, &self.primary));
         }
         sessions.into_iter().rfind(|session| {

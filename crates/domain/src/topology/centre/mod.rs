@@ -12,7 +12,6 @@ use crate::access::script::{self, ScriptOperation};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{V1, V3, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind};
 use crate::line::LineId;
@@ -207,18 +206,15 @@ impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
             Self::SwitchStart { .. } => {
-                declare("SwitchStart", Kind::SwitchStarted, V1, Nothing).plain()
+                declare("SwitchStart", Kind::SwitchStarted, Nothing).plain()
             }
-            Self::SwitchDone { .. } => declare("SwitchDone", Kind::SwitchDone, V1, Nothing).plain(),
-            Self::ChangeNodes { change, .. } => {
-                let rules = needed_if(change.moved.is_some(), V3);
-                declare("ChangeNodes", Kind::ActApproved, rules, Nothing).plain()
-            }
+            Self::SwitchDone { .. } => declare("SwitchDone", Kind::SwitchDone, Nothing).plain(),
+            Self::ChangeNodes { .. } => declare("ChangeNodes", Kind::ActApproved, Nothing).plain(),
             Self::NodesSettled { .. } => {
-                declare("NodesSettled", Kind::NodesSettled, V1, Nothing).plain()
+                declare("NodesSettled", Kind::NodesSettled, Nothing).plain()
             }
             Self::SwitchGivenUp { .. } => {
-                declare("SwitchGivenUp", Kind::SwitchGivenUp, V1, Nothing).plain()
+                declare("SwitchGivenUp", Kind::SwitchGivenUp, Nothing).plain()
             }
         }
     }

@@ -23,7 +23,7 @@ pub use self::roster::{KeyReader, NodeCertificate, Roster};
 use crate::access::approval::{self, Act, ApprovalMap};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::outcome::Rejection;
-use crate::apply::rules::{Rules, V5, V6, V7, needed_if};
+use crate::apply::rules::Rules;
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
 use crate::line::LogId;
@@ -125,12 +125,6 @@ impl Settings {
             protects_drills: is_automatic && rules.protects_drills(),
             ..self
         }
-    }
-
-    /// Returns the first rules version that knows these settings.
-    fn rules_needed(&self) -> u32 {
-        let powers = needed_if(self.unattended, V6).max(needed_if(self.protects_drills, V7));
-        powers.max(V5)
     }
 
     /// Returns the operation that operators sign. In automatic mode, it is the standing order.
@@ -431,30 +425,24 @@ impl Command {
 
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Change { change, .. } => {
-                let rules = match change {
-                    Change::Set(settings) => settings.rules_needed(),
-                    Change::Remove(_) | Change::Override(_) => V5,
-                };
-                declare("ChangeWitness", Kind::ActApproved, rules, Nothing).plain()
-            }
+            Self::Change { .. } => declare("ChangeWitness", Kind::ActApproved, Nothing).plain(),
             Self::OrderKnown(_) => {
-                declare("ConfirmOrder", Kind::ProtectionConfirmed, V6, Nothing).plain()
+                declare("ConfirmOrder", Kind::ProtectionConfirmed, Nothing).plain()
             }
-            Self::LossFound => declare("RecordLoss", Kind::LossFound, V6, Nothing).plain(),
-            Self::Reinstate(_) => declare("Reinstate", Kind::NodesChanged, V6, Nothing).plain(),
+            Self::LossFound => declare("RecordLoss", Kind::LossFound, Nothing).plain(),
+            Self::Reinstate(_) => declare("Reinstate", Kind::NodesChanged, Nothing).plain(),
             Self::PauseReinstatement(_) => {
-                declare("PauseReinstatement", Kind::ReinstatementPaused, V6, Nothing).plain()
+                declare("PauseReinstatement", Kind::ReinstatementPaused, Nothing).plain()
             }
             Self::Record(usage, _) => {
                 let kind = match usage {
                     RecordUse::Degrade => Kind::ProtectionDegraded,
                     RecordUse::Note | RecordUse::Settle => Kind::WitnessRecorded,
                 };
-                declare("UseWitnessRecord", kind, V5, Nothing).plain()
+                declare("UseWitnessRecord", kind, Nothing).plain()
             }
             Self::WouldHavePromoted { .. } => {
-                declare("WouldHavePromoted", Kind::PromotionObserved, V5, Nothing).plain()
+                declare("WouldHavePromoted", Kind::PromotionObserved, Nothing).plain()
             }
         }
     }

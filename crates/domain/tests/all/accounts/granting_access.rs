@@ -136,7 +136,6 @@ fn one_step_up_covers_the_spoken_codes_of_exactly_its_accounts_once() {
 
     world.rows.clear();
     let command = issue_codes(admin, &["AU3", "AU1"]);
-    assert_eq!(command.rules_needed(), 7);
     world.done(&front(), command.clone());
     let audited: Vec<_> = world.rows.iter().map(|row| row.account.clone()).collect();
     assert_eq!(audited, [Some(id("AU3")), Some(id("AU1"))]);

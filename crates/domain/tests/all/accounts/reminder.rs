@@ -217,13 +217,7 @@ fn administrator_reminds_only_the_users_of_the_own_firm() {
 }
 
 #[test]
-fn administrator_cannot_remind_on_a_branch_or_before_rules_version_5() {
-    let mut old = World::in_session_1_under(rules::V4);
-    let token = old.card_token("AD1");
-    let needed = rules::V5;
-    let refused = old.rejected(&front(), remind_as(token));
-    assert_eq!(refused, Rejection::UpgradeIncomplete { needed });
-
+fn administrator_cannot_remind_on_a_branch() {
     let mut world = World::in_session_1();
     world.close("S1", SATURDAY_2000);
     world.open_session_2(SATURDAY_2000);
@@ -233,5 +227,5 @@ fn administrator_cannot_remind_on_a_branch_or_before_rules_version_5() {
         branch.rejected(&front(), remind_as(token)),
         Rejection::MainLineOnly
     );
-    assert!(old.state.outbox().is_empty() && branch.state.outbox().is_empty());
+    assert!(branch.state.outbox().is_empty());
 }

@@ -240,7 +240,6 @@ fn one_person_removes_a_role_and_another_reviews_it() {
         assert_eq!(held(&world, "AU1"), [DEALER]);
     }
     let command = removal("AU1", DEALER, Some(maker));
-    assert_eq!(command.rules_needed(), V5);
     world.done(&front(), command.clone());
     assert!(held(&world, "AU1").is_empty() && world.is_live(user));
     assert_eq!(world.rejected(&front(), command), Rejection::AlreadySo);
@@ -304,7 +303,6 @@ fn roles_of_a_new_account_are_validated_and_covered_by_the_approval() {
     assert_eq!(refused, Rejection::ApprovalDiffers);
     assert!(world.state.account(&id("AU9")).is_none());
     let same = entry(&approved, 0, &[], &[newcomer(&[CLERK])]);
-    assert_eq!(same.rules_needed(), V5);
     world.done(&operator("ann"), same);
     assert_eq!(held(&world, "AU9"), [CLERK]);
 }

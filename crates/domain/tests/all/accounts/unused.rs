@@ -218,14 +218,6 @@ fn creation_and_resume_start_the_count_again() {
 fn older_account_counts_from_its_login_or_else_from_the_upgrade() {
     let mut world = open(V7);
     world.card_token("AU1");
-    let policy = Policy {
-        suspend_unused_days: Some(LIMIT),
-        ..world.state.policy().clone()
-    };
-    assert_eq!(
-        world.rejected(&operator("ann"), Command::SetPolicy { policy, seen: None }),
-        Rejection::UpgradeIncomplete { needed: V8 }
-    );
     world.at(midnight(300));
     world.done(
         &node(),

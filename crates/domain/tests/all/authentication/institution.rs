@@ -191,16 +191,3 @@ fn policy_update_cannot_drop_institution_settings_that_were_already_configured()
     assert!(matches!(rejection, Rejection::BadValues(_)));
     assert_eq!(world.state.policy().institution().name, "Thames Clearing");
 }
-
-#[test]
-fn custom_institution_settings_need_a_cluster_upgraded_to_rules_version_3() {
-    let founding = cluster::Founding {
-        rules_version: Some(rules::V2),
-        ..founding()
-    };
-    let mut world = World::founded_from(founding, SATURDAY_1755);
-    assert_eq!(
-        world.rejected(&operator("ann"), set(policy(london("", "")))),
-        Rejection::UpgradeIncomplete { needed: rules::V3 }
-    );
-}

@@ -199,31 +199,6 @@ fn timetable_that_spells_out_the_default_settings_equals_one_that_omits_them() {
     let named = "zone = 'Asia/Hong_Kong'\nweekend = ['Sun', 'Sat']\nalways_open = false\n";
     let calendar = parsed(&format!("{named}{TIMETABLE}"));
     assert_eq!(calendar, crate::world::calendar());
-    assert!(!calendar.needs_rules_v3());
-}
-
-#[test]
-fn time_zone_and_overnight_settings_need_a_cluster_upgraded_to_rules_version_3() {
-    let mut world = World::empty();
-    let founding = Box::new(cluster::Founding {
-        rules_version: Some(rules::V2),
-        ..founding()
-    });
-    world.done(&node(), Command::Cluster(cluster::Command::Found(founding)));
-    for file in [
-        LONDON,
-        "weekend = []",
-        "always_open = true",
-        &rule("n", "Mon", "22:00", "06:00"),
-        &drill_on("2023-06-13", "d", "23:00", "00:00"),
-    ] {
-        assert_eq!(
-            world.rejected(&operator("ann"), set(file)),
-            Rejection::UpgradeIncomplete { needed: rules::V3 },
-            "{file}"
-        );
-        assert_eq!(*world.state.calendar(), calendar());
-    }
 }
 
 #[test]

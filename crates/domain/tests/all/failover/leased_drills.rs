@@ -145,9 +145,3 @@ fn lease_is_released_for_good_when_its_witness_or_the_power_goes_i12() {
         assert!(is_too_soon_or_late(&mut world, end_lease(1)));
     }
 }
-
-#[test]
-fn new_powers_need_rules_version_7() {
-    let refused = always_open(V6).rejected(&operator("ann"), command(order(1, true), false));
-    assert_eq!(refused, Rejection::UpgradeIncomplete { needed: V7 });
-}

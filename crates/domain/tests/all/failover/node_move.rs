@@ -85,7 +85,6 @@ fn changing_a_node_address_needs_a_cluster_upgraded_to_rules_version_3() {
     let mut world = World::empty();
     let found = cluster::Command::Found(Box::new(founding));
     world.done(&node(), domain::Command::Cluster(found));
-    assert_eq!(command(moving(5, NEW)).rules_needed(), rules::V3);
     assert_eq!(
         world.rejected(&operator("ann"), command(moving(5, NEW))),
         Rejection::UpgradeIncomplete { needed: rules::V3 }

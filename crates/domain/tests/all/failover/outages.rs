@@ -34,5 +34,4 @@ fn only_a_node_records_an_outage_and_only_once_it_has_ended() {
     let repeated = world.rejected(&LEADER, record(from.plus(200), until.plus(200)));
     assert_eq!(repeated, Rejection::AlreadySo);
     assert_eq!(outage::recorded_until(&world.state), until);
-    assert_eq!(record(from, until).rules_needed(), V8);
 }

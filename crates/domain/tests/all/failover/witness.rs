@@ -430,18 +430,3 @@ fn restored_cluster_has_no_witness_and_waits_for_no_dismissal() {
     assert!(state.witness().is_none());
     assert_eq!(state.header().protection.promised_until(), 0);
 }
-
-#[test]
-fn rules_version_4_refuses_every_command_of_the_witness() {
-    let mut world = World::in_session_1_under(V4);
-    let observed = witness::Command::WouldHavePromoted { at: world.now };
-    for (actor, command) in [
-        (operator("ann"), command(automatic(1), false)),
-        (node(), using(RecordUse::Note, &record(&world, 1, None))),
-        (node(), Command::Witness(Box::new(observed))),
-        (node(), Command::Protection(Confirm(1))),
-    ] {
-        let refused = world.rejected(&actor, command);
-        assert_eq!(refused, Rejection::UpgradeIncomplete { needed: V5 });
-    }
-}

@@ -183,10 +183,6 @@ fn drill_is_untested_if_its_runner_states_that_and_otherwise_by_its_detail() {
             ended: None,
         }))
     };
-    let mut world = World::in_session_1_under(V7);
-    let refused = world.rejected(&operator("ann"), record(Some(true), ""));
-    assert_eq!(refused, Rejection::UpgradeIncomplete { needed: V8 });
-    assert_eq!(records(&world.state).count(), 0);
 
     let mut world = World::in_session_1_under(V8);
     for (stated, detail, expected) in [

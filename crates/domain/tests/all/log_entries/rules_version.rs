@@ -24,33 +24,6 @@ fn under_version_1() -> World {
 }
 
 #[test]
-fn commands_added_in_rules_version_2_are_rejected_until_the_cluster_upgrades_to_it() {
-    let drill = "[[day]]\ndate = 2023-06-12\n[[day.session]]\nid = 'd'\ncentre = 'west'\n\
-                 opens = '21:00'\ncloses = '22:00'\npurpose = 'drill'";
-    let policy = Command::SetPolicy {
-        policy: Policy {
-            self_service_reset: false,
-            ..Policy::for_new_cluster()
-        },
-        seen: None,
-    };
-    for command in [
-        set(&weekly("08:00", "20:00").replace("Mon", "Sat")),
-        set(&(weekly("08:00", "20:00") + drill)),
-        policy,
-    ] {
-        let mut world = under_version_1();
-        assert_eq!(
-            world.rejected(&operator("ann"), command.clone()),
-            Rejection::UpgradeIncomplete { needed: rules::V2 }
-        );
-        let raise = cluster::Command::RaiseRules { to: rules::V2 };
-        world.done(&node(), Command::Cluster(raise));
-        world.done(&operator("ann"), command);
-    }
-}
-
-#[test]
 fn audit_records_get_structured_fields_only_after_the_upgrade_to_rules_version_5() {
     for (to, expected) in [(rules::V4, false), (rules::V5, true)] {
         let mut world = under_version_1();
@@ -133,5 +106,44 @@ fn audit_records_get_a_front_ends_client_address_from_rules_version_5_on() {
         };
         assert_eq!(suspend(front(), Some(token), "AU1"), expected);
         assert_eq!(suspend(operator("ann"), None, "AU2"), None);
+    }
+}
+
+#[test]
+fn line_below_the_floor_admits_only_the_ways_out_of_there() {
+    use domain::schedule::session::Command::{Abandon, Close, Open, Start};
+    let session = crate::world::session("S2");
+    let ways_out = [
+        Command::Cluster(cluster::Command::RaiseRules { to: rules::FLOOR }),
+        Command::Session(Close {
+            session: session.clone(),
+        }),
+        Command::Session(Abandon {
+            session: session.clone(),
+            refused: Vec::new(),
+            reason: "lost".to_owned(),
+        }),
+    ];
+    let others = [
+        Command::Session(Open {
+            session: session.clone(),
+        }),
+        Command::Session(Start { session }),
+        Command::Sso(domain::sso::Command::Sweep),
+        set(&weekly("08:00", "20:00")),
+    ];
+    for version in rules::V1..=domain::state::RULES_VERSION {
+        let state = World::in_session_1_under(version).state;
+        let is_below = version < rules::FLOOR;
+        assert_eq!(rules::is_below_floor(&state), is_below);
+        for command in &ways_out {
+            assert_eq!(rules::admit(&state, command), Ok(()), "{command:?}");
+        }
+        let refusal = is_below.then_some(Rejection::UpgradeIncomplete {
+            needed: rules::FLOOR,
+        });
+        for command in &others {
+            assert_eq!(rules::admit(&state, command).err(), refusal, "{command:?}");
+        }
     }
 }

@@ -254,10 +254,8 @@ fn client_id_names_only_a_live_machine() {
 }
 
 #[test]
-fn earlier_rules_accept_no_machine() {
-    let mut world = World::in_session_1_under(RULES_VERSION - 1);
-    assert_refused(create(&mut world, MACHINE, None), "UpgradeIncomplete");
-    assert_refused(remove_key(&mut world, 1), "UpgradeIncomplete");
+fn promotion_under_earlier_rules_sets_no_assertion_floor() {
+    let mut world = World::in_session_1_under(domain::apply::rules::V7);
     crate::removed_access::thief::promote(&mut world);
     assert_eq!(world.state.header().assertion_floor, None);
 }

@@ -45,10 +45,8 @@ fn limit_of(world: &World) -> Option<ScriptLimit<'_>> {
 }
 
 #[test]
-fn limit_needs_a_script_two_operators_and_a_complete_upgrade() {
+fn limit_needs_a_script_and_two_operators() {
     let (ann, command) = (operator("ann"), limit(script_holder()));
-    let refused = World::in_session_1_under(V6).rejected(&ann, command.clone());
-    assert_eq!(refused, Rejection::UpgradeIncomplete { needed: V7 });
 
     let mut world = scripted();
     let refused = world.rejected(&ann, limit("back-end/core".parse().unwrap()));

@@ -97,14 +97,10 @@ fn new_endorsement_replaces_the_old_one_and_only_the_latest_node_keys_are_kept()
 }
 
 #[test]
-fn node_key_is_registered_on_a_paused_main_line_but_not_on_a_branch_or_under_older_rules() {
+fn node_key_is_registered_on_a_paused_main_line_but_not_on_a_branch() {
     let (mut main, mut branch) = drill();
     main.done(&by(4), register(1, &[]));
     let on_branch = branch.rejected(&by(4), register(1, &[]));
     assert_eq!(on_branch, Rejection::MainLineOnly);
-    let mut old = World::in_session_1_under(rules::V4);
-    let needed = rules::V5;
-    let too_early = old.rejected(&by(4), register(1, &[]));
-    assert_eq!(too_early, Rejection::UpgradeIncomplete { needed });
-    assert!(registered(&branch.state).is_empty() && registered(&old.state).is_empty());
+    assert!(registered(&branch.state).is_empty());
 }

@@ -98,19 +98,6 @@ fn operators_sign_the_participants_s34() {
 }
 
 #[test]
-fn standing_grants_and_shadow_drills_need_rules_version_5() {
-    let mut world = World::in_session_1_under(V4);
-    for command in [
-        grant(&standing(&world, &[Shadow])),
-        grant(&standing(&world, &[SwitchOver])),
-        open_named("shadow-1", MINUTE, false),
-    ] {
-        let refused = world.rejected(&operator("ann"), command);
-        assert_eq!(refused, Rejection::UpgradeIncomplete { needed: V5 });
-    }
-}
-
-#[test]
 fn shadow_grant_allows_no_other_session_no_switchover_and_no_people() {
     let mut world = scripted();
     let terms = standing(&world, &[Shadow, Canary]);

@@ -140,11 +140,3 @@ fn id_that_an_older_client_printed_is_enough() {
     world.done(&operator("ann"), withdraw(&world, &approval));
     assert_eq!(waiting(&world), before);
 }
-
-#[test]
-fn withdrawal_needs_rules_version_8() {
-    let mut world = World::in_session_1_under(V7);
-    world.done(&operator("ann"), go_live());
-    let refused = world.rejected(&operator("ann"), withdraw(&world, &go_live()));
-    assert_eq!(refused, Rejection::UpgradeIncomplete { needed: V8 });
-}

@@ -50,18 +50,3 @@ fn supplied_changes_are_stored_once_survive_a_snapshot_and_expire() {
     world.at(world.now.plus(KEPT_MS));
     assert!(count(&world.state, "JLEE") <= BATCH_MAX);
 }
-
-#[test]
-fn half_upgraded_cluster_stores_no_supplied_change() {
-    let (mut new, mut old) = (World::in_session_1(), World::in_session_1_under(V7));
-    let (history, changes) = (promote(&mut new), many_changes(&new));
-    let old_history = promote(&mut old);
-    assert_eq!(changes.clone().commands(&old.state, &old_history), []);
-    let command = changes.commands(&new.state, &history).remove(0);
-    let refused = old.rejected(&node(), command);
-    assert!(
-        matches!(refused, Rejection::UpgradeIncomplete { .. }),
-        "{refused:?}"
-    );
-    assert_eq!(lost::changes(&old.state, &history, None).count(), 0);
-}

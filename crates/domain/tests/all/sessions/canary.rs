@@ -214,16 +214,6 @@ fn enabling_canaries_takes_two_operators_and_disabling_them_takes_one() {
 }
 
 #[test]
-fn canary_commands_need_a_cluster_upgraded_to_rules_version_3() {
-    let world = scripted();
-    let canary_grant = grant(&canary_terms(&world));
-    for command in [enable(), disable(), reset(&first()), canary_grant] {
-        assert_eq!(command.rules_needed(), rules::V3, "{command:?}");
-    }
-    assert_eq!(grant(&terms(&world)).rules_needed(), rules::V1);
-}
-
-#[test]
 fn drill_script_can_use_canaries_only_while_operators_have_authorised_it_to() {
     let mut world = enabled();
     let other_acts = terms(&world);

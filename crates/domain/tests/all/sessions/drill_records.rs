@@ -100,20 +100,6 @@ fn drill_result_recorded_an_hour_late_is_dated_at_the_time_of_the_rollover() {
 }
 
 #[test]
-fn recording_drill_results_needs_a_cluster_upgraded_to_rules_version_3() {
-    let mut world = World::founded().under_rules_1();
-    let policy = Policy {
-        drill_rpo_ms: Some(0),
-        ..Policy::default()
-    };
-    let set = Command::SetPolicy { policy, seen: None };
-    for command in [set, record(DrillKind::FailoverAndReturn, true, 1)] {
-        let refused = world.rejected(&operator("ann"), command);
-        assert_eq!(refused, Rejection::UpgradeIncomplete { needed: 3 });
-    }
-}
-
-#[test]
 fn drill_check_reports_a_missing_initiation_as_lost_unless_the_audit_shows_a_revocation() {
     let check = |rows: &[domain::audit::Row], state: &State| {
         let mut check = InitiationCheck::default();
@@ -260,17 +246,8 @@ fn restore_drill_needs_its_grant_and_counts_from_its_end_and_only_as_a_restore()
 }
 
 #[test]
-fn restore_drill_its_canary_and_its_long_grant_need_rules_version_8() {
+fn long_grant_for_canaries_needs_rules_version_8() {
     let mut world = World::in_session_1_under(V7);
-    let incomplete = Rejection::UpgradeIncomplete { needed: V8 };
-    let refusal = world.rejected(&operator("ann"), submit(restore_result(world.now)));
-    assert_eq!(refusal, incomplete);
-    let reset = Command::Script(script::Command::ResetCanary {
-        account: domain::AccountId::restore_canary(),
-        mailed: encrypted("mailed"),
-        issued: encrypted("issued"),
-    });
-    assert_eq!(world.rejected(&operator("ann"), reset), incomplete);
     let refusal = world.rejected(&operator("ann"), grant(&canaries_for_a_year(&world)));
     assert!(format!("{refusal:?}").contains("31 days"), "{refusal:?}");
 }

@@ -175,10 +175,6 @@ fn version_4_waits_for_the_whole_window() {
     let mut world = stopped(V4);
     world.at(SATURDAY_2200.plus(30 * MINUTE));
     assert!(!is_overdue(&world, world.now));
-    for command in [miss(&[4, 5]), defer(), resume(Fencing::Hook)] {
-        let refused = world.rejected(&node(), command);
-        assert_eq!(refused, Rejection::UpgradeIncomplete { needed: V5 });
-    }
     world.open_session_2(world.now);
 }
 

@@ -114,7 +114,6 @@ fn audit_record_of_a_rejected_card_does_not_reveal_whether_the_password_was_corr
 
 #[test]
 fn card_rejection_reason_is_not_audited_until_the_cluster_upgrades_from_rules_version_1() {
-    let incomplete = ApplyResult::Rejected(Rejection::UpgradeIncomplete { needed: rules::V2 });
     for present in USES {
         let mut world = World::in_session_1().under_rules_1();
         assert_eq!(
@@ -122,24 +121,7 @@ fn card_rejection_reason_is_not_audited_until_the_cluster_upgrades_from_rules_ve
             REJECTED
         );
         assert_eq!(last_detail(&world), None);
-        for card in [Err(CardRejection::Expired), Ok(card_proof("ida@bank", &[]))] {
-            assert_eq!(present(&mut world, card).result, incomplete);
-        }
     }
-    let mut world = World::in_session_1().under_rules_1();
-    let account = domain::directory::account::Imported {
-        id: id("AU9"),
-        participant: "A".parse().unwrap(),
-        class: domain::directory::account::Class::User,
-        title: "Ida".to_owned(),
-        email: None,
-        card: Some(("ida@bank".parse().unwrap(), encrypted("friday"))),
-        roles: Default::default(),
-        leaves_on: None,
-        transfer: None,
-        key: None,
-    };
-    assert_eq!(world.import(&[], &[account]).result, incomplete);
 }
 
 #[test]

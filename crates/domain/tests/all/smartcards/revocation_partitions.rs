@@ -161,26 +161,6 @@ fn largest_accepted_crl_fits_the_space_reserved_for_it_in_the_raft_log() {
 }
 
 #[test]
-fn partitioned_or_very_large_crls_are_rejected_by_a_cluster_still_on_rules_version_1() {
-    let mut world = World::in_session_1().under_rules_1();
-    let now = world.now;
-    let long = List {
-        long_number: Some(Serial(vec![1; 9])),
-        ..revocation_list(1, u64::MAX, now, &[])
-    };
-    for list in [
-        partition(1, 1, now, &[]),
-        long,
-        with_entries(REVOKED_MAX_V1 + 1, now),
-    ] {
-        let refused = world.rejected(&operator("ann"), command(&list));
-        assert_eq!(refused, Rejection::UpgradeIncomplete { needed: rules::V2 });
-    }
-    assert_eq!(world.state.revocations().count(), 0);
-    set(&mut world, &with_entries(REVOKED_MAX_V1, now));
-}
-
-#[test]
 fn must_repeat_item_for_a_crl_is_not_satisfied_by_a_crl_for_another_distribution_point() {
     let (mut main, mut branch) = drill();
     let list = partition(1, 1, branch.now, &[3]);

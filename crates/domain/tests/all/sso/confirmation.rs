@@ -80,10 +80,8 @@ fn unconfirmed_code_is_refused_only_once_the_client_has_the_setting() {
 }
 
 #[test]
-fn setting_and_its_default_wait_for_the_upgrade() {
+fn rules_6_confirm_no_login_by_default() {
     let mut world = World::in_session_1_under(V6);
-    let refused = world.rejected(&operator("ann"), approval(&native(true), false, "first"));
-    assert_eq!(refused, Rejection::UpgradeIncomplete { needed: V7 });
     assert_eq!(
         register_knowing(&mut world, V6, &native(false)),
         native(false)

@@ -114,16 +114,6 @@ fn retired_client_is_registered_again_without_its_options() {
 }
 
 #[test]
-fn update_that_would_keep_a_field_is_refused_until_the_upgrade_is_complete() {
-    let (mut world, full) = with_options(V6);
-    let update = approval(&relabelled(&settings(WIKI)), false, "");
-    let marked = knowing(V5).mark(&world.state, update);
-    let refused = world.rejected(&operator("ann"), marked);
-    assert_eq!(refused, Rejection::UpgradeIncomplete { needed: V7 });
-    assert_eq!(*stored(&world), full);
-}
-
-#[test]
 fn policy_is_shown_without_unknown_keys_and_an_update_under_that_etag_keeps_them() {
     let mut world = World::in_session_1_under(V7);
     let full = Policy {

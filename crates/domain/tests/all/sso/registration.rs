@@ -203,17 +203,3 @@ fn number_of_applications_is_limited_but_existing_ones_can_still_change() {
     assert_eq!(refused, Rejection::TooMany);
     register(&mut world, &with_client(WIKI, |one| one.waive_pkce = true));
 }
-
-#[test]
-fn single_sign_on_is_refused_below_rules_version_5() {
-    let mut world = World::in_session_1_under(V4);
-    let too_old = ApplyResult::Rejected(Rejection::UpgradeIncomplete { needed: V5 });
-    let command = approval(&settings(WIKI), false, "first");
-    assert_eq!(world.submit(&operator("ann"), command).result, too_old);
-    let sweep = Command::Sso(Sso::Sweep);
-    assert_eq!(world.submit(&node(), sweep).result, too_old);
-    let [_, by_card] = SINGLE_SIGN_ON_OPTIONS;
-    assert_eq!(world.login("AU1", by_card, "friday").result, too_old);
-    assert!(records(&world).is_empty());
-    assert!(world.state.accounts().all(|one| one.subject.is_none()));
-}

@@ -3,6 +3,7 @@
 //! The status, the health probes, the metrics and the landing page all report this one assessment,
 //! so they cannot disagree. It ignores shadow drills, which run beside production.
 
+use domain::apply::rules;
 use domain::schedule::calendar::{self, Session};
 use domain::schedule::session::{PLANS_MAX, Plan, withdrawn};
 use domain::topology::protection::Mode;
@@ -35,6 +36,8 @@ pub(crate) enum Service {
 pub(crate) enum OutageCause {
     /// The session's line has no reachable leader with a quorum and a correct clock.
     NoLeader,
+    /// The main line's leader has not raised its rules to the floor.
+    OldRules,
     /// The session's branch has a leader, but none of its nodes has a lease.
     NoLease,
     /// The session is scheduled at the secondary, and nobody has opened it.
@@ -219,6 +222,9 @@ fn main_line_outage(
     let own = edge.node().main().reference();
     if !is_led(views, |line| *line == own) && !hears_unreachable_leader(edge, views) {
         return Some((OutageCause::NoLeader, UnixMs(0)));
+    }
+    if rules::is_below_floor(main) {
+        return Some((OutageCause::OldRules, UnixMs(0)));
     }
     if let Some(halt) = Halt::assess(edge, views) {
         return Some((OutageCause::Halted(halt), UnixMs(0)));

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::apply::planted::{self, Fault};
+use domain::apply::rules;
 use domain::schedule::session::{Command, Phase, Plan, rival};
 use domain::{Digest, LineId, LineRef, NodeId, SessionId, State};
 
@@ -395,11 +396,12 @@ async fn lead(node: &Node, branch: &Line, plan: &Plan) -> Result<(), Error> {
     // The branch also closes by the timetable, without the main line (replication.md, Close).
     let is_over = match plan.phase {
         Phase::Closed | Phase::Abandoned | Phase::RolledOver => true,
-        // The main line's leader closes such a branch too, unless it runs an older release.
+        // The main line's leader closes such a branch too, but may have been lost since.
         Phase::Open => rival::must_close(&node.main().state(), plan),
         Phase::Opening => false,
     };
-    if is_over || plan.session.closes.plus(skew_ms) <= now {
+    // A branch keeps the rules of its genesis, so one below the floor can never serve.
+    if is_over || rules::is_below_floor(&state) || plan.session.closes.plus(skew_ms) <= now {
         return step(node, branch, Command::Close { session }).await;
     }
     if state.header().current.is_none() && plan.session.holds(now) {

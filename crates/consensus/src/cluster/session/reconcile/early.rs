@@ -134,7 +134,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether the primary may serve before this branch's rollover, which an older leader does not start.
+/// Whether the primary may serve before this branch's rollover.
 fn closed_beside_primary(node: &Node, branch: &Line) -> bool {
     let (own, main) = (branch.state(), node.main().state());
     let plan = early::session(&own).and_then(|plan| main.plan(&plan.session.id));

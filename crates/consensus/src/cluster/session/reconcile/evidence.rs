@@ -173,8 +173,7 @@ impl EvidenceCollector {
     pub async fn hold_unlisted(&self, evidence: &Evidence) -> Result<(), Error> {
         let main = self.local.main().state();
         let plan = main.plan(&evidence.session);
-        let names_firms =
-            main.rules().declares_by_effect() && plan.is_some_and(|plan| plan.shadow.is_none());
+        let names_firms = plan.is_some_and(|plan| plan.shadow.is_none());
         // Only a main line that was not paused throughout can have given the id to somebody else.
         let has_served =
             plan.is_some_and(|plan| plan.unplanned.is_some() || plan.phase == Phase::Abandoned);

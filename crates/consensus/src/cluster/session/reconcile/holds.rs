@@ -1,6 +1,6 @@
 //! Holds the main line's removals, and copies its holds, on the branch that this node leads (I13).
 
-use domain::apply::outcome;
+use domain::apply::{outcome, rules};
 use domain::removal::mirror::{self, MainLineFollower};
 use domain::{Command, LineId};
 
@@ -17,10 +17,13 @@ pub(super) async fn follow(node: &Node) {
     let (mut copied, mut lines, mut next) = (None, None, None);
     loop {
         tokio::time::sleep(POLL_EVERY).await;
-        let has_begun = |branch: &Line| branch.state().header().line != LineId::Main;
+        let can_serve = |branch: &Line| {
+            let state = branch.state();
+            state.header().line != LineId::Main && !rules::is_below_floor(&state)
+        };
         let Some(branch) = node
             .branch()
-            .filter(|one| one.is_leader() && has_begun(one))
+            .filter(|one| one.is_leader() && can_serve(one))
         else {
             continue;
         };

@@ -8,7 +8,7 @@ use domain::schedule::session::{Command, Phase, Plan, resume, rival, shadow, wit
 use domain::topology::witness;
 use domain::{Digest, NodeId, SessionId, State, UnixMs};
 
-use super::plans::{awaiting_evidence, current_plan, verified_by, voters};
+use super::plans::{awaiting_evidence, current_plan, is_below_floor, verified_by, voters};
 use super::step::step;
 use crate::cluster::session::unplanned;
 use crate::cluster::{Error, Node};
@@ -187,13 +187,14 @@ async fn advance_secondary_session(
     if unconfirmed && confirm(node, main, plan).await? {
         return Ok(());
     }
+    let is_too_old = is_below_floor(node, plan);
     match plan.phase {
         Phase::Opening | Phase::Open
-            if plan.session.closes <= now || rival::must_close(state, plan) =>
+            if is_too_old || plan.session.closes <= now || rival::must_close(state, plan) =>
         {
             step(node, main, Command::Close { session }).await
         }
-        Phase::Closed if rollover_due(plan, state).is_some_and(|due| due <= now) => {
+        Phase::Closed if is_too_old || rollover_due(plan, state).is_some_and(|due| due <= now) => {
             roll_over(node, main, &session).await
         }
         Phase::Opening | Phase::Open | Phase::Closed | Phase::RolledOver | Phase::Abandoned => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use domain::schedule::session::{Phase, Plan};
-use domain::{Digest, NodeId, SessionId, State};
+use domain::{Digest, LineId, NodeId, SessionId, State};
 
 use crate::cluster::{LocalNode, Node};
 use crate::replication::wire;
@@ -69,10 +69,25 @@ pub(super) fn verified_by(node: &Node, plan: &Plan, by: NodeId) -> Option<Digest
     }
     let status = node.monitor().report(by)?;
     let genesis = status.geneses.into_iter().find(|genesis| {
-        // A node of an older release reports no boundary, so accept its genesis anyway (decision
-        // 18).
         let named = genesis.boundary.map(wire::read_log_id);
-        genesis.session == session.as_str() && named.is_none_or(|named| named == boundary)
+        genesis.session == session.as_str() && named == Some(boundary)
     })?;
     genesis.digest.as_ref().try_into().ok().map(Digest)
+}
+
+/// Whether a voter reports that the session's branch is below the floor. The main line's state does not
+/// show that, because its own rules may have been raised since the boundary.
+pub(super) fn is_below_floor(node: &Node, plan: &Plan) -> bool {
+    let Some(genesis) = plan.boundary.and_then(|boundary| boundary.digest) else {
+        return false;
+    };
+    let session = plan.session.id.clone();
+    let branch = LineId::Branch { session, genesis };
+    let voters = voters(node, plan).into_iter();
+    voters
+        .filter_map(|voter| node.monitor().report(voter))
+        .flat_map(|status| status.lines)
+        .filter(|line| line.is_below_floor)
+        .filter_map(|line| wire::read_line_ref(line.line.as_ref()).ok())
+        .any(|reference| reference.line == branch)
 }

@@ -230,12 +230,7 @@ fn operators_review_administrators_and_check_only_for_a_lone_one() {
 }
 
 #[test]
-fn branch_and_older_rules_refuse_a_review() {
-    let mut old = World::in_session_1_under(V7);
-    let maker = old.card_token("AD1");
-    let refused = submit(&mut old, maker, &["AU1"]);
-    assert_eq!(refused, Err(Rejection::UpgradeIncomplete { needed: V8 }));
-
+fn branch_refuses_a_review() {
     let (mut main, maker, _) = firm();
     let ids = submit(&mut main, maker, &["AU1"]).unwrap();
     main.close("S1", SATURDAY_2000);

@@ -82,18 +82,6 @@ fn app_is_no_spare_for_an_administrator_who_needs_a_passkey() {
 }
 
 #[test]
-fn enforcement_needs_rules_version_6() {
-    use domain::apply::rules::{V5, V6};
-    let mut world = World::in_session_1_under(V5);
-    set_passkeys(&mut world, allowing(&["AAAA"], false));
-    let mut policy = world.state.policy().clone();
-    policy.passkeys = Some(Box::new(allowing(&["AAAA"], true)));
-    let command = Command::SetPolicy { policy, seen: None };
-    let why = Rejection::UpgradeIncomplete { needed: V6 };
-    assert_refused_for(&mut world, &operator("ann"), command, why);
-}
-
-#[test]
 fn last_usable_authenticator_stays_beside_a_refused_passkey() {
     let mut world = ready();
     let (app, unlisted) = (ids(&world, "AU1")[0], add(&mut world, "AU1", PASSKEY));

@@ -349,16 +349,6 @@ fn passkey_requirement_refuses_an_app_but_not_the_card() {
 #[test]
 fn setting_is_on_only_for_new_clusters_and_turning_it_off_is_a_removal() {
     let mut old = World::in_session_1_under(V5);
-    let enable = Command::SetPolicy {
-        policy: Policy::for_new_cluster(),
-        seen: None,
-    };
-    assert_refused_for(
-        &mut old,
-        &operator("ann"),
-        enable,
-        Rejection::UpgradeIncomplete { needed: V6 },
-    );
     old.done(
         &node(),
         Command::Cluster(domain::topology::cluster::Command::RaiseRules { to: V6 }),

@@ -296,24 +296,6 @@ fn past_leaving_date_arrives_suspended_and_a_later_one_becomes_due() {
 }
 
 #[test]
-fn second_name_leaving_date_and_app_parameters_need_rules_version_7() {
-    let other_app = TransferDetails {
-        apps: 1,
-        has_app_parameters: true,
-        ..Default::default()
-    };
-    let mut world = World::in_session_1_under(V6);
-    for details in [second_named(SECOND), leaving_in_june(30), other_app] {
-        let refusal = Rejection::UpgradeIncomplete { needed: V7 };
-        let result = world.import(&[], &[row("AN1", details)]).result;
-        assert_eq!(result, ApplyResult::Rejected(refusal));
-    }
-    assert!(is_done(
-        &world.import(&[], &[row("AN1", named(NAME))]).result
-    ));
-}
-
-#[test]
 fn approval_covers_the_second_name_and_the_leaving_date() {
     let all = [
         TransferDetails::default(),
@@ -383,7 +365,7 @@ fn passkey_must_be_new_and_for_a_listed_domain() {
 }
 
 #[test]
-fn transfer_needs_its_own_approval_and_rules_version_6() {
+fn transfer_needs_its_own_approval() {
     let mut world = ready();
     let approved = terms(&[(&[], &[row("AN1", named(NAME))])]);
     for who in ["ann", "ben"] {
@@ -404,11 +386,6 @@ fn transfer_needs_its_own_approval_and_rules_version_6() {
     assert_eq!(
         world.rejected(&operator("ann"), other),
         Rejection::ApprovalDiffers
-    );
-    assert_conflict(
-        &mut World::in_session_1_under(5),
-        &[row("AN1", named(NAME))],
-        "UpgradeIncomplete",
     );
 }
 

@@ -234,18 +234,3 @@ fn batch_is_made_whole_or_not_at_all_and_its_people_leave_in_bounded_entries() {
         assert_eq!(leaving::due(&world.state, world.now).count(), left);
     }
 }
-
-#[test]
-fn date_needs_a_complete_upgrade() {
-    let mut world = World::in_session_1_under(V5);
-    let (_, made) = world.make(
-        &operator("ann"),
-        None,
-        "AD1",
-        Change::SetLeavingDate(june(10)),
-    );
-    assert_eq!(
-        made.result,
-        ApplyResult::Rejected(Rejection::UpgradeIncomplete { needed: V6 })
-    );
-}

@@ -140,89 +140,6 @@ fn rp_id_of_existing_passkeys_cannot_be_dropped_by_accident() {
 }
 
 #[test]
-fn new_commands_and_settings_need_rules_version_5() {
-    let mut world = World::in_session_1_under(V4);
-    world.initiate("AU1", PASSWORD, false);
-    let (token, first) = (world.card_token("AU1"), AuthenticatorId(0));
-    let (procedure, verdict) = (ProcedureId(world.next_id()), right(&world, "AU1"));
-    let (assertion, code) = (signed(&world, first), app_code(&world, first));
-    let verify = |proof| {
-        Command::Login(login::Command::Verify {
-            login: domain::LoginId([0; 16]),
-            proof,
-            codes: 1,
-            token: Digest::ZERO,
-            browser: None,
-        })
-    };
-    let verify_step_up = |proof| {
-        Command::Change(change::Command::VerifyStepUp {
-            procedure,
-            token,
-            proof,
-        })
-    };
-    let matched = true;
-    let app = SetUpTarget::Channel(new_app(&mut world));
-    let [passkey, recovering] =
-        [SetUpTarget::Channel, SetUpTarget::Recovery].map(|target| target(NewChannel::Passkey));
-    let password = SecondProof::CurrentPassword(verdict);
-    let with_half = SecondProof::PasswordAndHalf { verdict, matched };
-    let commands = [
-        revocation("AU1", first, Some(token)),
-        removal(token, first, None),
-        with_passkey(&passwordless(&mut world, "AU1", assertion)),
-        verify(Proof::Passkey(None)),
-        verify(Proof::Code(code)),
-        verify_step_up(StepUpProof::Passkey(None)),
-        verify_step_up(StepUpProof::Code(code)),
-        recover(&recovery(&mut world, "AU1", Digest::ZERO, APP)),
-        begin_set_up(&mut world, "AU1", password.clone(), passkey).1,
-        begin_set_up(&mut world, "AU1", password, recovering).1,
-        begin_set_up(&mut world, "AU1", with_half, app).1,
-        confirm_set_up(
-            procedure,
-            proof_of(&mut world, APP),
-            None,
-            Additions::default(),
-        ),
-        Command::Initiation(initiation::Command::Confirm {
-            procedure,
-            proof: code,
-            password: None,
-        }),
-        Command::Change(change::Command::BeginStepUp {
-            procedure,
-            token,
-            act: Act::ManageAuthenticators,
-            code: None,
-            nonce: [2; 16],
-        }),
-        Command::Change(change::Command::BeginReplacement {
-            procedure,
-            token,
-            step_up: procedure,
-            verdict,
-            channel: NewChannel::Passkey,
-            reason: Reason::Routine,
-        }),
-    ];
-    let too_early = Rejection::UpgradeIncomplete { needed: V5 };
-    for command in commands {
-        assert_refused(&mut world, command, too_early.clone());
-    }
-    let changes: [fn(&mut Policy); 3] = [
-        |policy| policy.recovery_codes = false,
-        |policy| policy.phishing_resistant_administrators = true,
-        |policy| policy.passkeys = Some(Box::new(passkey_settings())),
-    ];
-    for change in changes {
-        let command = proposal(&world, change);
-        assert_refused_for(&mut world, &operator("ann"), command, too_early.clone());
-    }
-}
-
-#[test]
 fn history_under_rules_version_4_stores_none_of_the_new_fields() {
     let mut world = World::in_session_1_under(V4);
     world.initiate("AU1", PASSWORD, false);
@@ -259,19 +176,4 @@ fn history_under_rules_version_4_stores_none_of_the_new_fields() {
             assert!(!text.contains(field), "{field}");
         }
     }
-}
-
-#[test]
-fn replacement_that_names_an_app_needs_rules_version_5() {
-    let mut world = World::in_session_1_under(V4);
-    let command = Command::Change(change::Command::ConfirmReplacement {
-        procedure: ProcedureId(world.next_id()),
-        token: world.card_token("AU1"),
-        proof: app_code(&world, AuthenticatorId(0)),
-    });
-    assert_refused(
-        &mut world,
-        command,
-        Rejection::UpgradeIncomplete { needed: V5 },
-    );
 }

@@ -221,14 +221,6 @@ fn routine_change_and_older_rules_keep_passkeys_and_codes() {
 }
 
 #[test]
-fn report_and_confirmation_need_rules_version_6() {
-    let (mut world, app, _) = robbed(5);
-    let change = password_change(&mut world, Reason::LostOrCompromised, Some(&[app]));
-    assert_eq!(change.rules_needed(), 6);
-    assert_eq!(report("AU1", None).rules_needed(), 6);
-}
-
-#[test]
 fn compromised_reset_keeps_the_proved_authenticator_and_shuts_the_passkey_out() {
     for (reason, is_confirmed, left) in [
         (Reason::LostOrCompromised, true, 1),

@@ -220,13 +220,6 @@ fn setting_needs_a_spare_operator_but_stops_no_retirement() {
 
 #[test]
 fn turning_the_setting_on_is_a_removal_and_an_older_client_keeps_it() {
-    let mut upgrading = World::in_session_1_under(rules::V6);
-    let (policy, seen) = (with_setting(&upgrading, true), None);
-    assert_eq!(
-        upgrading.rejected(&operator("ann"), Command::SetPolicy { policy, seen }),
-        Rejection::UpgradeIncomplete { needed: rules::V7 }
-    );
-
     let mut world = World::in_session_1();
     let (off, on) = (with_setting(&world, false), with_setting(&world, true));
     world.set_policy(on.clone());

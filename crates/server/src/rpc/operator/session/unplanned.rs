@@ -2,6 +2,7 @@
 //! sessions. Opening does not need the main line.
 
 use consensus::cluster::session::unplanned::OpenRequest;
+use domain::apply::rules;
 use domain::schedule::session::unplanned::{BoundaryOutcome, UncommittedChange, Unplanned};
 use domain::{Rejection, SessionId, State};
 use proto::operator::v1 as operator;
@@ -45,6 +46,11 @@ pub(super) async fn open(
         .is_some_and(|plan| !plan.was_never_opened());
     if was_opened || node.order_store().order(&session).is_some() {
         return Err(Refusal::AlreadyOpen { session });
+    }
+    // The branch would close at once, and the session could not be opened again.
+    if rules::is_below_floor(&state) {
+        let needed = rules::FLOOR;
+        return Err(rejected(domain::Rejection::UpgradeIncomplete { needed }));
     }
     let (planned, _) =
         domain::schedule::session::may_open_unplanned(&state, edge.now(&state), &by, &session)

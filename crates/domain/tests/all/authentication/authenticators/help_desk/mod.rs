@@ -380,17 +380,10 @@ fn one_operator_cannot_turn_staff_into_an_administrator() {
 }
 
 #[test]
-fn half_upgraded_cluster_records_no_cause_and_has_no_role() {
+fn rules_5_record_no_cause_and_have_no_role() {
     let mut world = World::in_session_1_under(5);
     world.login("AU1", ByCard, "wrong");
     assert!(world.rows.iter().all(|row| row.attempt.is_none()));
-    let why = Rejection::UpgradeIncomplete { needed: 6 };
-    assert_refused_for(
-        &mut world,
-        &operator("ann"),
-        look_up(None, "AU1", true),
-        why,
-    );
     let (_, made) = world.make(&operator("ann"), None, "AD1", Change::GrantRole(role()));
     assert!(matches!(
         made.result,

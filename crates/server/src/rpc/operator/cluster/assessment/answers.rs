@@ -238,6 +238,7 @@ pub(super) fn login(survey: &Survey<'_>, findings: &Findings) -> HealthAnswer {
         OutageCause::NoLease => format!("the branch at {centre} has lost its lease"),
         OutageCause::NoLeader if !survey.reaches(centre) => unreachable_since(survey, centre),
         OutageCause::NoLeader => format!("{centre} has no working leader"),
+        OutageCause::OldRules => format!("{centre} has the rules of an earlier release"),
         OutageCause::Unopened => {
             format!(
                 "nobody has opened {id}, which was due at {}",

@@ -1,6 +1,7 @@
 //! Explains why nobody can log in, and chooses the step that brings the service back.
 
 use consensus::cluster::monitor::facts::FenceHook;
+use domain::apply::rules;
 use domain::schedule::calendar::{Session, interrupts_business};
 use domain::schedule::session::{Act, lease, resume, unattended, valid_approvals};
 use domain::topology::protection::Mode;
@@ -76,6 +77,11 @@ fn outage(
             } else {
                 finding.step(abandon(survey, session)).runbook(ABANDON)
             }
+        }
+        OutageCause::OldRules => {
+            down("the main line has rules that this release does not serve under")
+                .step(Step::physical("restart every node with this release"))
+                .runbook("docs/runbooks/upgrade.md")
         }
         OutageCause::NoLease => {
             let finding = down(format!("the branch of {id} at {centre} has lost its lease"));
@@ -384,7 +390,8 @@ fn open(survey: &Survey<'_>, session: &Session) -> (Step, &'static str) {
         // Nobody can approve without the primary, so its last entry decides.
         let node = survey
             .node_at(centre)
-            .filter(|_| is_approved(state.header().clock) && !survey.is_cut_off(primary));
+            .filter(|_| is_approved(state.header().clock) && !survey.is_cut_off(primary))
+            .filter(|_| !rules::is_below_floor(state));
         let step = match node.map(|node| node.id) {
             Some(node) => Step::physical(format!("{start}; or open the session without {primary}"))
                 .or_run(&format!(

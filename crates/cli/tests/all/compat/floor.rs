@@ -1,0 +1,68 @@
+//! Opens clusters whose rules are below the floor, in the middle of a drill.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use domain::apply::rules;
+use server::node::Node;
+use tests::cluster::until;
+
+use super::runner::Runner;
+use super::stored::{reopen, unpack};
+use super::{fixtures, releases, releases_with};
+
+/// Whether a later release than this one is recorded. The floor is the last release's rules version.
+pub(super) fn is_below(release: &Path) -> bool {
+    releases().last().is_some_and(|last| last != release)
+}
+
+pub(super) fn scenario(name: &str) -> PathBuf {
+    fixtures().join(format!("scenarios/floor-{name}.txt"))
+}
+
+/// Runs `test` on the drill of each release below the floor, with only these nodes started.
+fn with_drills(started: &[u64], test: impl Fn(&mut Runner, &BTreeMap<u64, Node>)) {
+    let mut releases = releases_with("drill.tar.xz");
+    releases.retain(|release| is_below(release));
+    assert!(!releases.is_empty());
+    for release in releases {
+        eprintln!("{}", release.display());
+        let (mut runner, mut manifest) = unpack(&release, "drill");
+        manifest.lines.retain(|line| started.contains(&line.node));
+        let nodes = reopen(&runner, &manifest);
+        test(&mut runner, &nodes);
+        for node in nodes.into_values() {
+            assert!(!rules::is_below_floor(&node.lines().main().state()));
+            runner.people.runtime.block_on(node.stop());
+        }
+    }
+}
+
+#[test]
+fn old_branch_is_closed_and_rolled_over_with_its_removals_on_hold_i13() {
+    with_drills(&[1, 2], |runner, _| {
+        runner.run(&scenario("both"));
+        runner.run(&scenario("logins"));
+    });
+}
+
+#[test]
+fn primary_alone_raises_the_rules_takes_a_backup_and_abandons_the_old_branch() {
+    with_drills(&[1], |runner, _| {
+        runner.run(&scenario("primary"));
+    });
+}
+
+#[test]
+fn secondary_alone_closes_the_old_branch_and_serves_only_once_it_is_promoted_i13() {
+    with_drills(&[2], |runner, nodes| {
+        let lines = nodes[&2].lines();
+        let closed = until("the branch closes", async || {
+            lines.branch()?.state().header().ended.then_some(())
+        });
+        runner.people.runtime.block_on(closed);
+        assert!(rules::is_below_floor(&lines.main().state()));
+        runner.run(&scenario("secondary"));
+        runner.run(&scenario("logins"));
+    });
+}
