@@ -11,7 +11,6 @@ use domain::UnixMs;
 use domain::access::approval::{
     Approval, CERTIFICATE_BYTES_MAX, SIGNATURE_BYTES_MAX, Statement, TTL_MS_MAX,
 };
-use domain::apply::rules;
 use domain::topology::cluster::KeyPin;
 
 use crate::pki::certificate;
@@ -103,17 +102,12 @@ pub fn sign_with(
     })
 }
 
-/// Returns the state machine version (`rules`) that the cluster needs before this DER certificate's
-/// key may approve. Older nodes verify only P-256, so they would reject a promotion signed with
-/// another key type.
+/// Checks that this DER certificate's key can sign approvals.
 ///
 /// # Errors
-/// [`Error::Key`] if the key cannot sign approvals.
-pub fn rules_needed(certificate: &[u8]) -> Result<u32, Error> {
-    Ok(match key_type(certificate)? {
-        KeyType::P256 => rules::V1,
-        KeyType::P384 | KeyType::Rsa => rules::V3,
-    })
+/// [`Error::Key`] if it cannot.
+pub fn check_key(certificate: &[u8]) -> Result<(), Error> {
+    key_type(certificate).map(drop)
 }
 
 fn key_type(certificate: &[u8]) -> Result<KeyType, Error> {

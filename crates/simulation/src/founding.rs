@@ -109,8 +109,8 @@ fn protection(scenario: Option<Scenario>) -> Mode {
 }
 
 /// Returns the first witness. In automatic mode, it has a standing order without signatures.
-fn appointment(cluster: ClusterId, mode: WitnessMode, rules: u32) -> Option<Appointment> {
-    let settings = witness::settings(0, mode, rules)?;
+fn appointment(cluster: ClusterId, mode: WitnessMode) -> Option<Appointment> {
+    let settings = witness::settings(0, mode)?;
     let (act, expires_at) = (settings.act(), UnixMs(EPOCH_MS).plus(TTL_MS_MAX));
     let mut by = ApprovalMap::new();
     if mode == WitnessMode::Automatic {
@@ -156,11 +156,7 @@ pub(crate) fn founding(callers: &Callers, scenario: Option<Scenario>) -> Option<
         })
     });
     let witness = match scenario.and_then(Scenario::witness_plan) {
-        Some(plan) => Some(Box::new(appointment(
-            callers.cluster,
-            plan.mode,
-            Scenario::rules(scenario),
-        )?)),
+        Some(plan) => Some(Box::new(appointment(callers.cluster, plan.mode)?)),
         None => None,
     };
     Some(Founding {

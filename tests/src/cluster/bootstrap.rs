@@ -164,7 +164,7 @@ pub(super) async fn wait_for_node_keys(nodes: Vec<&Node>) {
         let mut states = nodes.iter().map(|node| node.lines().main().state());
         let is_done = states.all(|state| {
             let has_keys = ids.iter().all(|id| state.node_key(*id).is_some());
-            state.founding().is_some() && (has_keys || !state.rules().has_node_keys())
+            state.founding().is_some() && has_keys
         });
         is_done.then_some(())
     })

@@ -134,13 +134,6 @@ impl Verifier {
         }
     }
 
-    /// Whether this is an imported hash in another system's format, which release 0.1.0 cannot
-    /// verify.
-    #[must_use]
-    pub fn is_foreign(&self) -> bool {
-        matches!(self.hash, ParsedHash::Foreign(_))
-    }
-
     /// The cost of checking one password against this hash: Argon2's memory in KiB times its
     /// passes.
     #[must_use]

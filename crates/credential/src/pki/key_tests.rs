@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use domain::access::approval::Statement;
-use domain::apply::rules;
 use domain::{ClusterId, Digest, NodeId, UnixMs};
 
 use super::authority::{self, Authority, Validity};
@@ -54,11 +53,7 @@ fn every_supported_key_type_can_request_a_certificate_and_sign_approvals() {
             Ok(()),
             "{name}"
         );
-        let needed = match name.starts_with("p256") {
-            true => rules::V1,
-            false => rules::V3,
-        };
-        assert_eq!(approval::rules_needed(&signed.certificate), Ok(needed));
+        assert_eq!(approval::check_key(&signed.certificate), Ok(()));
         signed.statement.index += 1;
         assert_eq!(
             approval::verify_signature(&signed),

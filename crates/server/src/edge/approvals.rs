@@ -158,9 +158,6 @@ pub fn verify_approval(
             }
         })
     })?;
-    let rules = approval::rules_needed(&approval.certificate)
-        .map_err(|_| refused(Rejection::ApprovalDiffers))?;
-    state.require_rules(rules).map_err(refused)?;
     Ok((operator.clone(), approval))
 }
 

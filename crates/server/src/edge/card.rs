@@ -4,7 +4,6 @@ use credential::pki::card::{self, Challenge};
 use domain::auth::card::CardRejection;
 use domain::auth::factor::CardProof;
 use domain::auth::revocation;
-use domain::directory::account::Account;
 use domain::{State, UnixMs};
 use proto::auth::v1 as auth;
 
@@ -22,50 +21,34 @@ pub(crate) enum CardEvidence<'a> {
 }
 
 /// The result of verifying a card, before a command is proposed.
-pub(crate) struct CardVerdict {
-    result: Result<CardProof, CardRejection>,
-    /// Whether the audit trail can record why a card was rejected, which needs rules version 2.
-    audited: bool,
-}
+pub(crate) struct CardVerdict(Result<CardProof, CardRejection>);
 
 impl CardVerdict {
     /// Verifies the card's chain, signature and revocation status, for the pending `challenge`.
     pub(crate) fn verify(
         edge: &Edge,
         state: &State,
-        account: Option<&Account>,
         evidence: CardEvidence<'_>,
         challenge: Option<&Challenge>,
         now: UnixMs,
     ) -> Self {
-        let audited = state.rules().records_card_rejections();
         let challenge = challenge.ok_or(CardRejection::NoProof);
-        let mut result = challenge.and_then(|open| prove(edge, state, evidence, open, now));
+        let result = challenge.and_then(|open| prove(edge, state, evidence, open, now));
         if let Err(reason) = &result {
             tracing::info!("card verification failed: {reason}");
         }
-        if !state.rules().knows_revocation_list_signers() {
-            result = result.map(for_rules_v4);
-        }
-        if !audited {
-            result = result.and_then(for_rules_v1);
-            if let Some(account) = account {
-                log_rejection(state, account, &result, now);
-            }
-        }
-        Self { result, audited }
+        Self(result)
     }
 
-    /// Wraps the result for a command. Calls `rejected` for a failure whose reason the audit trail
-    /// can record. Otherwise calls `card`, with `None` for a failure.
+    /// Wraps the result for a command.
     pub(crate) fn into_proof<P>(
         self,
         card: fn(Option<CardProof>) -> P,
         rejected: fn(CardRejection) -> P,
     ) -> P {
-        match self.result {
-            Err(reason) if self.audited => rejected(reason),
-            result => card(result.ok()),
+        match self.0 {
+            Ok(proof) => card(Some(proof)),
+            Err(reason) => rejected(reason),
         }
     }
 }
@@ -168,40 +151,4 @@ fn unless_revoked(
     // A branch does not see revocations made after its boundary, so check the main line's too.
     revocation::check_chain(&edge.node().main().state(), &proof.chain)?;
     Ok(proof)
-}
-
-/// Removes the certificate field that nodes of release 0.2.0 would ignore.
-fn for_rules_v4(mut proof: CardProof) -> CardProof {
-    for certificate in &mut proof.chain {
-        certificate.authority = None;
-    }
-    proof
-}
-
-/// Makes a verified card readable by nodes of release 0.1.0: removes the newer certificate field,
-/// and rejects a card number in a newer format.
-fn for_rules_v1(mut proof: CardProof) -> Result<CardProof, CardRejection> {
-    if proof.number.needs_rules_v2() {
-        return Err(CardRejection::NotRegistered);
-    }
-    for certificate in &mut proof.chain {
-        certificate.coverage = None;
-    }
-    Ok(proof)
-}
-
-/// Logs why a card is rejected. Under rules version 1, the audit trail cannot record the reason.
-fn log_rejection(
-    state: &State,
-    account: &Account,
-    result: &Result<CardProof, CardRejection>,
-    now: UnixMs,
-) {
-    let checked = match result {
-        Ok(proof) => domain::auth::card::check(state, account, Some(proof), now),
-        Err(reason) => Err(*reason),
-    };
-    if let Err(reason) = checked {
-        tracing::warn!(account = %account.id, "card rejected: {reason}");
-    }
 }

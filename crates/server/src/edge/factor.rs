@@ -16,7 +16,6 @@ use credential::password::rules::{self, Person, Strength};
 use credential::password::{Verdict as Typed, Verifier};
 use credential::pki::card::Challenge;
 use credential::secret::{Malformed, Password, Seed};
-use domain::apply::rules::Rules;
 use domain::auth::authenticator::{AUTHENTICATORS_MAX, recovery};
 use domain::auth::factor::{
     Channel, ChannelKind, Ciphertext, CodeProof, Method, NewChannel, Verdict,
@@ -288,21 +287,6 @@ async fn check_breached(edge: &Edge, password: &Password) -> Result<(), Refusal>
     }
 }
 
-/// Refuses a password hash in a format that release 0.1.0 cannot verify, while a node of that
-/// release may still be running.
-///
-/// # Errors
-/// `UPGRADE_INCOMPLETE` until the rules version is raised.
-pub fn require_verifiable(edge: &Edge, state: &State, verifier: &Verifier) -> Result<(), Refusal> {
-    if !verifier.is_foreign() {
-        return Ok(());
-    }
-    state
-        .rules()
-        .require(Rules::takes_foreign_hashes)
-        .map_err(|rejection| Refusal::rejected(rejection, edge.now(state)))
-}
-
 /// Encrypts a value, bound to the record that `associated` identifies.
 ///
 /// # Errors
@@ -401,7 +385,6 @@ pub fn own_code_proof(
             apps += 1;
             let app = decrypt_app(edge, &account.id, seed)?;
             if let Some(step) = matched_step(edge, &app, &typed, now)? {
-                // `AppStep` needs rules version 5, and so do spares.
                 proof = match otp.inventory.spares.is_empty() {
                     true => CodeProof::Step(Some(step)),
                     false => CodeProof::AppStep {

@@ -193,15 +193,10 @@ pub(crate) fn verify_creation(
     }
     let (object, handle) = (&created.attestation_object, user_handle(procedure));
     let verified = webauthn::verify_creation(&client, object, settings, handle, now);
-    let mut passkey = verified.map_err(|error| {
+    verified.map_err(|error| {
         let why = error.to_string();
         Refusal::PasskeyInvalid { why }
-    })?;
-    // Nodes of release 0.3.0 would drop the field, and get another digest.
-    if !state.rules().enforces_passkey_allow_list() {
-        passkey.attested_by.clear();
-    }
-    Ok(passkey)
+    })
 }
 
 /// A passkey's response from a permitted origin. Its signature is not verified yet.

@@ -301,11 +301,8 @@ impl ReadLog {
         let detail = format!("outside a session: {}", per_address.join(", "));
         let node = Actor::Node(self.0.node.id()).to_string();
         let mut row = row(Kind::AttemptsUnheard, &node, detail);
-        // Until the upgrade is complete, a node of the previous release may have to read this.
-        if self.0.node.main().state().rules().records_all_facts() {
-            let count = counts.iter().map(|(_, count)| u64::from(*count)).sum();
-            row.facts = Some(Box::new(Facts::RefusedAttempts { count }));
-        }
+        let count = counts.iter().map(|(_, count)| u64::from(*count)).sum();
+        row.facts = Some(Box::new(Facts::RefusedAttempts { count }));
         self.append(row)
     }
 

@@ -224,10 +224,7 @@ pub async fn assess_reinstatement(
     };
     hold_removals(node, state, &change).await?;
     let acknowledged = was_acknowledged(node, state, &found).await?;
-    if acknowledged == Some(true)
-        && state.rules().runs_unattended()
-        && !witness::reinstatement::is_loss_recorded(state)
-    {
+    if acknowledged == Some(true) && !witness::reinstatement::is_loss_recorded(state) {
         let command = domain::Command::Witness(Box::new(witness::Command::LossFound));
         node.main()
             .propose(Proposal::by_node(node.id(), command))

@@ -98,10 +98,6 @@ impl NodeKeyTask {
 
     async fn poll(&mut self) -> Result<(), String> {
         let main = self.edge.node().main();
-        // Under older rules no key can be registered, so its signatures could not be verified.
-        if !main.state().rules().has_node_keys() {
-            return Ok(());
-        }
         let stored = self.store().await;
         let public = stored.map_err(|error| format!("cannot write {FILE}: {error}"))?;
         let credentials = self.credentials.get();

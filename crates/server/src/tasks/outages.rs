@@ -51,10 +51,8 @@ pub(crate) async fn run(edge: Edge) {
     }
 }
 
-/// Under earlier rules, nodes of an older release may serve without reporting it.
-fn is_enabled(edge: &Edge) -> bool {
-    let main = edge.node().main().state();
-    main.founding().is_some() && main.rules().records_outages()
+fn is_initialised(edge: &Edge) -> bool {
+    edge.node().main().state().founding().is_some()
 }
 
 async fn watch(edge: &Edge, mut stored: Periods) {
@@ -64,7 +62,7 @@ async fn watch(edge: &Edge, mut stored: Periods) {
     loop {
         clock.tick().await;
         // A wrong clock would misplace this node's periods, and drop those that seem to lie ahead.
-        if !is_enabled(edge) || !edge.node().clock_verdict().is_good() {
+        if !is_initialised(edge) || !edge.node().clock_verdict().is_good() {
             continue;
         }
         let found = check(edge).await;
@@ -177,7 +175,7 @@ async fn record(edge: &Edge) {
         tokio::time::sleep(CHECK_EVERY).await;
         let line = edge.node().main();
         if !line.is_leader()
-            || !is_enabled(edge)
+            || !is_initialised(edge)
             || !edge.availability().has_gaps(edge, &line.state())
         {
             continue;
@@ -202,7 +200,7 @@ async fn record_lockouts(edge: &Edge) {
     let mut started = UnixMs::NEVER;
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
-        if !is_enabled(edge) {
+        if !is_initialised(edge) {
             continue;
         }
         started = started.min(edge.node().time());

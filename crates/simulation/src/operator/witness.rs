@@ -88,11 +88,7 @@ pub(super) async fn turn(
     }
     let Some(plan) = plan else { return Ok(None) };
     let registered = registered(state)?;
-    let running = witness::settings(
-        shared.witness_disks_lost(),
-        registered.mode,
-        state.header().rules_version,
-    );
+    let running = witness::settings(shared.witness_disks_lost(), registered.mode);
     if let Some(running) = running.filter(|running| running != registered) {
         set(node, shared, state, running).await?;
         return Ok(Some("replaced the witness"));

@@ -22,13 +22,13 @@ fn port(disks_lost: u8) -> u16 {
 }
 
 /// Returns the settings of the witness. It gets a new identity whenever it loses its disk.
-pub(crate) fn settings(disks_lost: u8, mode: WitnessMode, rules: u32) -> Option<Settings> {
+pub(crate) fn settings(disks_lost: u8, mode: WitnessMode) -> Option<Settings> {
     Some(Settings {
         key: signer(disks_lost)?.key(),
         address: format!("{}:{}", host(WITNESS), port(disks_lost)),
         mode,
-        unattended: mode == WitnessMode::Automatic && rules >= domain::apply::rules::V6,
-        protects_drills: mode == WitnessMode::Automatic && rules >= domain::apply::rules::V7,
+        unattended: mode == WitnessMode::Automatic,
+        protects_drills: mode == WitnessMode::Automatic,
     })
 }
 

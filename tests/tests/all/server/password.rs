@@ -1,6 +1,5 @@
 //! Imported password hashes: which are accepted, and how the first login rehashes them.
 
-use domain::access::policy::Policy;
 use domain::auth::portal::LandingOption;
 use domain::directory::account::Account;
 use domain::primitives::id::AccountId;
@@ -153,34 +152,6 @@ async fn imported_password_hashes_of_other_algorithms_work_before_and_after_reha
         .await;
         log_in_with(&cluster, &user, password, &card).await.unwrap();
     }
-    cluster.end().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn importing_a_hash_of_another_algorithm_is_rejected_until_all_nodes_are_upgraded() {
-    let mut cluster = Cluster::prepared(Shape::TwoCentres);
-    let path = cluster.node_file(EAST, "founding.json");
-    let mut founding: serde_json::Value =
-        serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-    founding
-        .as_object_mut()
-        .unwrap()
-        .remove("rules_version")
-        .unwrap();
-    // The policy of a new cluster needs later rules.
-    founding["policy"] = serde_json::to_value(Policy::default()).unwrap();
-    std::fs::write(&path, founding.to_string()).unwrap();
-    // The other node never starts, so its version stays unknown and the rules stay at 1.
-    cluster.start_node(EAST).await.unwrap();
-    cluster.wait_bootstrapped().await;
-    let refused = import(&cluster, &[SALTED_SHA]).await.unwrap_err();
-    let reason = refused.get_details_error_info().unwrap().reason;
-    assert_eq!(reason, "UPGRADE_INCOMPLETE");
-    assert_eq!(
-        cluster.node(EAST).lines().main().state().accounts().count(),
-        0
-    );
-    import(&cluster, &[CHEAP]).await.unwrap();
     cluster.end().await;
 }
 

@@ -188,8 +188,7 @@ impl Cluster {
         until("every node has registered its signing key", || {
             let listed = json(&["key", "list"]);
             let mut keys = listed["node_keys"].as_array().into_iter().flatten();
-            let needed = Some(u64::from(domain::apply::rules::V5));
-            !keys.any(is_missing) || json(&["status", "--nodes"])["rules_version"].as_u64() < needed
+            !keys.any(is_missing)
         });
     }
 

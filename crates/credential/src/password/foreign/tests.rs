@@ -27,7 +27,6 @@ fn every_supported_imported_hash_format_verifies_the_unnormalised_password_s21()
         assert_eq!(verdict(hash, TYPED), Verdict::RightAsTyped, "{hash}");
         assert_eq!(verdict(hash, "tide，１３"), Verdict::Wrong, "{hash}");
         let verifier = Verifier::from_bytes(hash.as_bytes()).unwrap();
-        assert!(verifier.is_foreign(), "{hash}");
         assert!(verifier.needs_rehash(&Params::STANDARD), "{hash}");
     }
 }

@@ -297,20 +297,6 @@ impl List {
             || self.stored(state, true).is_some_and(is_overdue)
     }
 
-    /// Removes the fields that a line below rules version 5 cannot store. A list that would have no
-    /// effect without them is left as it is, so the line refuses it.
-    #[must_use]
-    pub fn for_line(mut self, state: &State) -> Self {
-        let signer = self.signer.as_ref();
-        let needs_fields = self.delta.is_some() || signer.is_some_and(Signer::is_for_lists_only);
-        if !state.rules().knows_revocation_list_signers() && !needs_fields {
-            self.signer = None;
-            self.holds.clear();
-            self.announces_deltas = false;
-        }
-        self
-    }
-
     /// Whether the list has fields that only rules version 5 can store.
     #[must_use]
     pub fn needs_rules_v5(&self) -> bool {

@@ -205,11 +205,12 @@ fn current_delta_list_keeps_an_overdue_base_in_use() {
 fn list_of_an_earlier_release_reaches_other_keys_once_it_is_set_again() {
     let mut earlier = World::in_session_1_under(rules::V4);
     let new = list(NEW, 1, earlier.now, &[4]);
-    let needs_upgrade = Rejection::UpgradeIncomplete { needed: rules::V5 };
-    assert_eq!(refusal(&mut earlier, &new), needs_upgrade);
-    let update = delta(1, 2, earlier.now, &[], &[]).for_line(&earlier.state);
-    assert_eq!(refusal(&mut earlier, &update), needs_upgrade);
-    let stripped = new.clone().for_line(&earlier.state);
+    let stripped = List {
+        signer: None,
+        holds: Vec::new(),
+        announces_deltas: false,
+        ..new.clone()
+    };
     set(&mut earlier, &stripped);
 
     let mut world = World::in_session_1();

@@ -1,7 +1,7 @@
 //! Writes login events that only this node observed to the audit trail, for the help desk.
 
 use consensus::{Line, Proposal};
-use domain::audit::help_desk::{Cause, LoginTag, Observation, Report};
+use domain::audit::help_desk::{LoginTag, Observation, Report};
 use domain::auth::login;
 use domain::{AccountId, Actor, Command, NodeId};
 
@@ -22,17 +22,6 @@ impl LoginReporter {
             account,
             login,
         } = self;
-        let rules = line.state().rules();
-        if !rules.records_attempts() {
-            return;
-        }
-        let is_too_new =
-            observed == Observation::Mail(Cause::MailInFolder) && !rules.mails_next_steps();
-        let observed = if is_too_new {
-            Observation::Mail(Cause::MailAccepted)
-        } else {
-            observed
-        };
         let proposal = Proposal {
             actor: Actor::Node(node),
             request: None,

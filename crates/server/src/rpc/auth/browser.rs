@@ -2,8 +2,6 @@
 //!
 //! Only names from these tables are stored, so a thief cannot write on the owner's list of logins.
 
-use domain::State;
-
 /// Markers and their names. Browsers also name those that they imitate, so the first match counts.
 const BROWSERS: [(&str, &str); 8] = [
     ("Edg", "Edge"),
@@ -25,12 +23,8 @@ const SYSTEMS: [(&str, &str); 7] = [
     ("Linux", "Linux"),
 ];
 
-/// Returns the name to store. During an upgrade there is none, because older nodes would drop it.
-pub(super) fn for_token(state: &State, user_agent: &str) -> Option<String> {
-    name(user_agent).filter(|_| state.rules().names_browsers())
-}
-
-fn name(user_agent: &str) -> Option<String> {
+/// Returns the name to store with a token.
+pub(super) fn name(user_agent: &str) -> Option<String> {
     let tables = [BROWSERS.as_slice(), SYSTEMS.as_slice()].into_iter();
     let found =
         tables.filter_map(|table| table.iter().find(|(marker, _)| user_agent.contains(marker)));
@@ -61,10 +55,5 @@ mod tests {
         ] {
             assert_eq!(name(header).as_deref(), expected);
         }
-    }
-
-    #[test]
-    fn no_browser_is_stored_before_rules_version_6() {
-        assert_eq!(for_token(&State::unfounded(), "Firefox/128.0"), None);
     }
 }

@@ -69,9 +69,7 @@ pub(super) async fn password(
     let is_refused =
         refused_passwords::is_refused(edge, &lane, new, (&state, account), method, reported)
             .await?;
-    // An unfinished upgrade must not stop anybody from changing a compromised password.
-    let evicts_thief =
-        reason == Reason::LostOrCompromised && state.rules().confirms_authenticators_after_theft();
+    let evicts_thief = reason == Reason::LostOrCompromised;
     let authenticators_confirmed = evicts_thief && body.authenticators_confirmed;
     let command = Command::Password {
         token: token.id,
@@ -290,8 +288,7 @@ pub(super) async fn verify_step_up(
             }
             Kind::SetUp { .. } | Kind::Replacement { .. } => None,
         });
-        let account = Some(person.account);
-        CardVerdict::verify(edge, &state, account, evidence, open.as_ref(), now)
+        CardVerdict::verify(edge, &state, evidence, open.as_ref(), now)
             .into_proof(StepUpProof::Card, StepUpProof::RejectedCard)
     };
     let proof = match &call.body.factor {

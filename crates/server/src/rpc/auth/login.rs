@@ -378,7 +378,7 @@ pub(super) async fn verify(
         proof,
         codes,
         token: token.digest(),
-        browser: super::browser::for_token(&state, &call.body.user_agent),
+        browser: super::browser::name(&call.body.user_agent),
     };
     let applied = edge
         .propose(&call, &line, Some(key), domain::Command::Login(command))
@@ -519,7 +519,7 @@ fn prove(
                 expires_at: login.ends_at,
             };
             // Verify for unknown user ids too, for equal timing (S23), but discard the result.
-            let verdict = CardVerdict::verify(edge, state, holder, proof, Some(&challenge), now);
+            let verdict = CardVerdict::verify(edge, state, proof, Some(&challenge), now);
             Ok(match account {
                 Some(_) => verdict.into_proof(Proof::Card, Proof::RejectedCard),
                 None => Proof::Card(None),
@@ -530,12 +530,9 @@ fn prove(
             let response = PasskeyResponse::read(state, message, now)?;
             let challenge = Purpose::Login(login.id, login.nonce).challenge(&line.reference());
             let account = login.subject.account().and_then(|id| state.account(id));
-            // From rules version 6, `apply` checks the allow-list, and records it as the cause.
+            // `apply` checks the allow-list, and records it as the cause.
             Ok(Proof::Passkey(
-                match state.rules().enforces_passkey_allow_list() {
-                    true => response.verify_signature(account, &challenge.0),
-                    false => response.verify(account, &challenge.0),
-                },
+                response.verify_signature(account, &challenge.0),
             ))
         }
         (Method::Smartcard | Method::Otp, ..) => Ok(Proof::None),
@@ -556,8 +553,7 @@ fn code_proof(
     let proof = factor::own_code_proof(edge, account, mailed, typed, now)?;
     // Search for a right code too, so that the timing is the same (S23).
     let expired = factor::expired_step(edge, account, typed, now)?;
-    let expired =
-        expired.filter(|_| proof == CodeProof::Step(None) && state.rules().records_attempts());
+    let expired = expired.filter(|_| proof == CodeProof::Step(None));
     Ok(expired.map_or(Proof::Code(proof), |step| Proof::ExpiredCode { step }))
 }
 

@@ -216,8 +216,8 @@ async fn landing_options(
         for_drills: call.is_shadow,
         passkey_origins: passkeys.map_or_else(Vec::new, |settings| settings.origins.clone()),
         self_service_reset: policy.self_service_reset,
-        leaving_dates_enabled: state.rules().has_leaving_dates(),
-        recovery_codes_enabled: policy.recovery_codes && state.rules().has_recovery_codes(),
+        leaving_dates_enabled: true,
+        recovery_codes_enabled: policy.recovery_codes,
         phishing_resistant_administrators: policy.phishing_resistant_administrators,
     })
 }

@@ -144,7 +144,7 @@ pub(super) async fn log_in(
             generation: state.header().generation,
             proof,
             token: token.digest(),
-            browser: super::browser::for_token(state, &body.user_agent),
+            browser: super::browser::name(&body.user_agent),
         })))
     };
     if call.is_shadow {

@@ -251,20 +251,17 @@ impl<'a> VerifiedRequest<'a> {
                 false => Ok(log_in()),
             };
         }
-        if state.rules().selects_requested_acr() {
-            // The values are in the client's order of preference.
-            let met = [claims::acr(login.factor()), PHISHING_RESISTANT];
-            let mut wanted = self.parameters.list("acr_values")?.into_iter();
-            request.reports_phr = wanted.find(|one| met.contains(one)) == Some(PHISHING_RESISTANT);
-            request.is_silent = demands.is_silent;
-        }
+        // The values are in the client's order of preference.
+        let met = [claims::acr(login.factor()), PHISHING_RESISTANT];
+        let mut wanted = self.parameters.list("acr_values")?.into_iter();
+        request.reports_phr = wanted.find(|one| met.contains(one)) == Some(PHISHING_RESISTANT);
+        request.is_silent = demands.is_silent;
         let admitted = known.settings.admit_login(state, login, now);
         let mut reference = None;
         if matches!(
             admitted,
             Err(Denial::Participant | Denial::NoRole | Denial::Method | Denial::Phishable)
         ) && !demands.is_silent
-            && state.rules().records_attempts()
         {
             reference = self.record_denial(login, request.clone()).await;
         }

@@ -136,12 +136,10 @@ async fn refresh<'a>(
         return Err(ProtocolError::new("invalid_scope", problem).into());
     }
     let access = OpaqueToken::generate(found.id, provider.edge.entropy());
-    let next = match active.client.is_public() {
-        true if provider.state.rules().detects_any_refresh_reuse() => {
-            presented.successor(provider.edge.entropy())
-        }
-        true => OpaqueToken::generate(found.id, provider.edge.entropy()),
-        false => presented,
+    let next = if active.client.is_public() {
+        presented.successor(provider.edge.entropy())
+    } else {
+        presented
     };
     let command = sso::Command::Refresh {
         id: found.id,

@@ -162,7 +162,7 @@ pub(super) async fn continue_login(
     let Some(from) = old.map(|old| old.id).filter(|from| *from != to) else {
         return Ok(wire::ContinueLoginResponse {});
     };
-    // A login without clients ends with a plain logout, which works during an upgrade too.
+    // A login without clients ends with a plain logout.
     let has_clients = client_login::of_login(&provider.state, &from)
         .next()
         .is_some();

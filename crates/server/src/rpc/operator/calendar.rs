@@ -223,8 +223,7 @@ fn leaves_roles_undecided(
                 && state.primary().is_some_and(|at| at.name == session.centre)
         })
     };
-    state.rules().defers_session_roles()
-        && request.timetable_toml.is_empty()
+    request.timetable_toml.is_empty()
         && has_test_at_primary(state.calendar())
         && has_test_at_primary(new)
 }
@@ -251,7 +250,7 @@ async fn set(
         ..calendar.clone()
     }));
     let write_mode = WriteMode::from_flag(call.body.dry_run);
-    let exposed = Box::pin(withdrawal::check(edge, &state, &calendar)).await?;
+    let exposed = Box::pin(withdrawal::exposed(edge, &state, &calendar)).await;
     edge.propose_or_validate(&call, &line, (Some(key), write_mode), command)
         .await?;
     let kept = match write_mode {

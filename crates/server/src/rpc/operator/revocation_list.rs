@@ -99,27 +99,14 @@ impl<'a> ListReport<'a> {
         let missed = self.missed_keys(list, occasion).join(", ");
         let own_key_only = "it covers only the cards that its own key issued";
         if list.signer.is_some() && !missed.is_empty() {
-            let effect = match self.state.rules().revokes_by_issuer_name() {
-                true => "its entries apply to them only if both anchors have the same name",
-                false => "it revokes none of them",
-            };
             warn(
                 format!(
                     "it covers no card of {missed}, which has the same name under another trust \
-                     anchor; {effect}"
+                     anchor; its entries apply to them only if both anchors have the same name"
                 ),
                 "if both are one authority, add the certificate in which one root key certifies \
                  the other to revocation_lists.intermediates, and set the list again",
             );
-        } else if !self.state.rules().knows_revocation_list_signers() {
-            if occasion == Occasion::Set || !missed.is_empty() {
-                let next = "if the authority has other keys, upgrade every node, and set the list \
-                            again";
-                warn(
-                    format!("{own_key_only} until the upgrade is complete"),
-                    next,
-                );
-            }
         } else if !missed.is_empty() {
             warn(
                 format!("{own_key_only}, and none of {missed}: an earlier release stored it"),
@@ -254,7 +241,6 @@ async fn set_on<B: proto::Wire>(
     check_line(&state.header().line)
         .map_err(|rejection| Refusal::rejected(rejection, edge.now(&state)))?;
     let list = read(edge, fields.list, edge.now(&state)).await?;
-    let list = list.for_line(&state);
     let response = ListReport::new(edge, &state).describe(&list, Occasion::Set);
     let command = domain::Command::SetRevocationList(Box::new(list));
     edge.propose_or_validate(call, &line, (Some(key), fields.write_mode), command)

@@ -54,8 +54,6 @@ enum FetchError {
     Older { fetched: String },
     #[error("the server's list is overdue: the authority has not published the next one")]
     Overdue,
-    #[error("nodes cannot store this list until every node has been upgraded")]
-    UpgradeIncomplete,
     #[error("cannot store the list: {0}")]
     Line(#[from] line::Error),
 }
@@ -90,8 +88,7 @@ impl LastFetch {
         let main = edge.node().main().state();
         let serving = edge.router().serving_line().state();
         let is_stored = self.summary.counterpart(&main).is_some_and(|stored| {
-            stored.number_text() == self.summary.number_text()
-                && (stored.signer.is_some() || !main.rules().knows_revocation_list_signers())
+            stored.number_text() == self.summary.number_text() && stored.signer.is_some()
         });
         is_stored
             && self.at.elapsed() < UNCHANGED_MAX
@@ -251,15 +248,8 @@ async fn store(edge: &Edge, list: &List) -> Result<(), FetchError> {
 async fn store_on(edge: &Edge, line: &Line, list: &List) -> Result<(), FetchError> {
     // Check before proposing, so that an unchanged or invalid list adds nothing to the log.
     let state = line.state();
-    let list = &list.clone().for_line(&state);
-    if list.needs_rules_v5() && !state.rules().knows_revocation_list_signers() {
-        return Err(FetchError::UpgradeIncomplete);
-    }
     let rejection = match check_update(&state, edge.now(&state), list) {
         Err(rejection) => rejection,
-        Ok(()) if !state.rules().lets_nodes_set_revocation_lists() => {
-            return Err(FetchError::UpgradeIncomplete);
-        }
         Ok(()) => {
             let proposal = Proposal {
                 actor: Actor::Node(edge.node().id()),

@@ -280,7 +280,7 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
     let seen = node.seen().await?;
     let rules_version = node.status().await?.rules_version;
     if matches!(registering.holder, CallerId::Operator(_)) {
-        operator_key::check(&flags.certificate, rules_version)?;
+        operator_key::check(&flags.certificate)?;
     }
     let rules = Rules::from_version(rules_version);
     match get(&node, &registering.holder.to_string()).await {

@@ -11,8 +11,8 @@ use domain::access::approval::CERTIFICATE_BYTES_MAX;
 use crate::bootstrap::certificates::{read_pem, unusable};
 use crate::exit::Failure;
 
-/// Checks that the certificate's key can sign approvals under the cluster's rules version.
-pub(super) fn check(path: &Path, rules_version: u32) -> Result<(), Failure> {
+/// Checks that the certificate's key can sign approvals.
+pub(super) fn check(path: &Path) -> Result<(), Failure> {
     let chain = certificate::from_pem(&read_pem(path)?).map_err(|error| unusable(path, error))?;
     let leaf = chain.first().map_or(&[][..], |der| der.as_ref());
     if leaf.len() > CERTIFICATE_BYTES_MAX {
@@ -22,15 +22,9 @@ pub(super) fn check(path: &Path, rules_version: u32) -> Result<(), Failure> {
         );
         return Err(unusable(path, problem));
     }
-    let needed = approval::rules_needed(leaf).map_err(|error| {
+    approval::check_key(leaf).map_err(|error| {
         unusable(path, error).next("create a new key: tidemark certificate request")
-    })?;
-    // Release 0.1.0 reports no rules version.
-    if rules_version.max(domain::apply::rules::V1) < needed {
-        let problem = format!("approvals with P-384 and RSA keys need rules version {needed}");
-        return Err(unusable(path, problem).next("finish the upgrade, or use a P-256 key"));
-    }
-    Ok(())
+    })
 }
 
 #[cfg(test)]
@@ -39,18 +33,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_p256_keys_are_registered_before_the_upgrade_is_complete() {
+    fn only_keys_that_can_sign_approvals_are_registered() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("carol.pem");
         let accepted = |algorithm| {
             let key = rcgen::KeyPair::generate_for(algorithm).unwrap();
             let signed = rcgen::CertificateParams::default().self_signed(&key);
             std::fs::write(&path, signed.unwrap().pem()).unwrap();
-            [0, 2, 3].map(|rules_version| check(&path, rules_version).is_ok())
+            check(&path).is_ok()
         };
-        assert_eq!(accepted(&rcgen::PKCS_ECDSA_P256_SHA256), [true; 3]);
-        let p384 = accepted(&rcgen::PKCS_ECDSA_P384_SHA384);
-        assert_eq!(p384, [false, false, true]);
-        assert_eq!(accepted(&rcgen::PKCS_ED25519), [false; 3]);
+        assert!(accepted(&rcgen::PKCS_ECDSA_P256_SHA256));
+        assert!(accepted(&rcgen::PKCS_ECDSA_P384_SHA384));
+        assert!(!accepted(&rcgen::PKCS_ED25519));
     }
 }

@@ -129,7 +129,6 @@ pub async fn should_coordinate(node: &Node) -> bool {
 #[must_use]
 pub fn served_until(node: &Node) -> Option<UnixMs> {
     let (main, now) = (node.main(), node.time());
-    main.state().rules().runs_unattended().then_some(())?;
     if let Some(switch) = &main.state().centres()?.switch {
         return Some(switch.since);
     }

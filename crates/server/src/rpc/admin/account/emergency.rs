@@ -25,19 +25,15 @@ service! {
 }
 
 /// Builds the notice that an operator sees after a change on the main line. If a branch is open,
-/// the notice also says how the removal reaches it. Before rules version 7, the operator must perform
-/// `branch_action` there.
-fn main_line_notice(edge: &Edge, branch_action: &str) -> String {
+/// the notice also says how the removal reaches it.
+fn main_line_notice(edge: &Edge) -> String {
     let notice = edge.notice_text(Carry::CarriedForward);
     let main = edge.node().main().state();
     match &main.header().paused_for {
         None => notice,
-        Some(session) if main.rules().follows_main_line_removals() => format!(
+        Some(session) => format!(
             "{notice} Session {session} is on a branch, which holds this removal once the secondary \
              has it. To confirm that, run the command again with --both-lines."
-        ),
-        Some(session) => format!(
-            "{notice} Session {session} is on a branch: {branch_action} there, at the centre that serves."
         ),
     }
 }
@@ -60,7 +56,7 @@ async fn suspend_on_main(
     let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
     Ok(operator::SuspendOnMainLineResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: main_line_notice(edge, "do the same"),
+        notice: main_line_notice(edge),
     })
 }
 
@@ -82,7 +78,7 @@ async fn report_stolen_on_main(
     let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
     Ok(operator::ReportAccountStolenOnMainLineResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: main_line_notice(edge, "do the same"),
+        notice: main_line_notice(edge),
         next_steps: stolen::next_steps(&account),
     })
 }
@@ -97,7 +93,7 @@ async fn suspend_participant_on_main(
     let (carry, _) = participant::propose_suspension(edge, &call, request, about).await?;
     Ok(operator::SuspendParticipantOnMainLineResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: main_line_notice(edge, "do the same"),
+        notice: main_line_notice(edge),
     })
 }
 
@@ -119,10 +115,7 @@ async fn revoke_on_main(
     Ok(operator::RevokeFactorOnMainLineResponse {
         carry_forward: convert::carry(carry).into(),
         notice: match carry {
-            Carry::CarriedForward => main_line_notice(
-                edge,
-                "revoke the account's two-factor login and end its tokens",
-            ),
+            Carry::CarriedForward => main_line_notice(edge),
             // The operator chose the branch, with the `tidemark-line` header.
             Carry::DiscardedAtRollover => edge.notice_text(carry),
         },
@@ -148,7 +141,7 @@ async fn revoke_authenticator_on_main(
     let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
     Ok(operator::RevokeAuthenticatorOnMainLineResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: main_line_notice(edge, "do the same"),
+        notice: main_line_notice(edge),
     })
 }
 
@@ -171,6 +164,6 @@ async fn remove_role_on_main(
     let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
     Ok(operator::RemoveRoleOnMainLineResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: main_line_notice(edge, "do the same"),
+        notice: main_line_notice(edge),
     })
 }

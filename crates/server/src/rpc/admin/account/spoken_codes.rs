@@ -6,7 +6,6 @@ use std::sync::Arc;
 use consensus::Line;
 use credential::keys::associated::{ActivationHalf, AssociatedData};
 use credential::otp::code::Half;
-use domain::apply::rules::Rules;
 use domain::auth::factor::Ciphertext;
 use domain::auth::token::TokenId;
 use domain::directory::account::spoken_codes::BATCH_MAX;
@@ -182,8 +181,6 @@ async fn issue_many(
     let token = call.admin_token()?.ok_or_else(|| Refusal::NotAllowed {
         why: "operators need no step-up, and issue one code at a time".to_owned(),
     })?;
-    let required = state.rules().require(Rules::issues_codes_in_batches);
-    required.map_err(|why| Refusal::rejected(why, now))?;
     let batch = CodeBatch {
         edge,
         call,

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use consensus::Line;
 use domain::apply::request::Key;
-use domain::apply::rules::Rules;
 use domain::auth::token::Token;
 use domain::directory::account::Class;
 use domain::directory::account::login_name::NameResolver;
@@ -317,10 +316,6 @@ pub(super) async fn create_staff(
     let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     let token = administrator(&call, &state, now)?;
-    state
-        .rules()
-        .require(Rules::takes_staff_lists)
-        .map_err(|why| Refusal::rejected(why, now))?;
     let reason = check_batch(&call, body.rows.len(), &body.reason)?;
     let users = RowUsers::new(&state, token, body.rows.iter().map(|row| &row.user_id));
     let rows = body.rows.iter().enumerate();

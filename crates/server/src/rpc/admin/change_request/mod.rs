@@ -125,11 +125,10 @@ async fn create(
             why: "only operators can register cards".to_owned(),
         });
     }
-    if let Some(Ok(verifier)) = card(requested).map(|card| Verifier::parse(&card.verifier)) {
-        factor::require_verifiable(edge, &state, &verifier)?;
-        if let Some(account) = existing {
-            refused_passwords::check_card_hash(edge, (&state, account), &verifier)?;
-        }
+    if let Some(Ok(verifier)) = card(requested).map(|card| Verifier::parse(&card.verifier))
+        && let Some(account) = existing
+    {
+        refused_passwords::check_card_hash(edge, (&state, account), &verifier)?;
     }
     let act = read_act(edge, &state, requested, &name)?;
     let change_reason = match act.wants_change_reason() {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use credential::keys::associated::AssociatedData;
 use credential::password::Verifier;
-use domain::apply::rules::Rules;
 use domain::auth::factor::Method;
 use domain::directory::account::import::{Part, Terms};
 use domain::directory::account::roles::new_account_problem;
@@ -428,18 +427,6 @@ async fn import(
         rows.account(row);
     }
     let (line, state) = edge.router().read_latest(&call).await?;
-    for (_, verifier) in rows.accounts.iter().filter_map(|row| row.card.as_ref()) {
-        factor::require_verifiable(edge, &state, verifier)?;
-    }
-    if rows.accounts.iter().any(|row| row.transfer.is_some()) {
-        let upgraded = state.rules().require(Rules::imports_credentials);
-        upgraded.map_err(|why| Refusal::rejected(why, edge.now(&state)))?;
-    }
-    let mut details = rows.accounts.iter().filter_map(ParsedAccount::details);
-    if details.any(TransferDetails::needs_rules_v7) {
-        let upgraded = state.rules().require(Rules::imports_more_details);
-        upgraded.map_err(|why| Refusal::rejected(why, edge.now(&state)))?;
-    }
     if body.dry_run {
         rows.compare(&state);
         let new = |id: &ParticipantId| state.participant(id).is_none();

@@ -8,7 +8,6 @@ mod response;
 
 use std::collections::BTreeMap;
 
-use domain::apply::rules::Rules;
 use domain::audit::help_desk::discards::{self, MissingChange};
 use domain::audit::help_desk::history::{self, AttemptSummary};
 use domain::audit::help_desk::{Cause, LookUp, Reader, Reference, is_set_up_step, refine, remedy};
@@ -43,7 +42,6 @@ pub(super) async fn explain(
     let (now, token) = (edge.now(&state), call.admin_token()?);
     let live = token.map(|_| call.live_token(&state, now)).transpose()?;
     let reader = Reader::admit(&state, &call.caller.actor(), live, now)
-        .and_then(|reader| state.rules().require(Rules::has_help_desk).map(|()| reader))
         .map_err(|why| Refusal::rejected(why, now))?;
     let query = read_query(&state, &reader, &call.body)?;
     let mut search = AttemptSearch {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::audit::Selector;
-use domain::apply::rules::Rules;
 use domain::audit::access::{AccessReplay, AccessReport};
 use domain::audit::retention::Retention;
 use domain::schedule::calendar::{Day, Zone};
@@ -57,10 +56,6 @@ pub(in crate::rpc::audit) async fn export(
     let view = edge.router().view_main(&call).await;
     let (state, header) = (&view.state, view.state.header());
     let now = edge.now(state).max(edge.now(&serving)).max(header.clock);
-    state
-        .rules()
-        .require(Rules::records_access)
-        .map_err(|why| Refusal::rejected(why, now))?;
     if let Some(firm) = firm.as_ref().filter(|id| state.participant(id).is_none()) {
         return Err(Refusal::NotFound {
             what: format!("participant {firm}"),

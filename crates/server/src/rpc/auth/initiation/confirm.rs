@@ -99,8 +99,7 @@ pub(in crate::rpc::auth) async fn confirm(
         kept,
         is_confirmed: body.authenticators_confirmed,
     };
-    // Older rules store no name. It is optional, so it must not block a set-up during an upgrade.
-    let is_plain = additions == Additions::default() || !state.rules().has_several_authenticators();
+    let is_plain = additions == Additions::default();
     let command = match proof {
         FactorProof::Code(proof) if is_plain && !is_refused => Command::Confirm {
             procedure: id,

@@ -127,7 +127,7 @@ fn prove(
         Some(card) => {
             let open = activation.and_then(|one| one.challenge(now));
             let open = open.map(|one| card_challenge(line, portal, claimed.user_id.clone(), one));
-            CardVerdict::verify(edge, state, holder, card, open.as_ref(), now)
+            CardVerdict::verify(edge, state, card, open.as_ref(), now)
                 .into_proof(DeviceProof::Card, DeviceProof::RejectedCard)
         }
     };

@@ -236,7 +236,7 @@ fn unchecked_proof(
     typed: &str,
 ) -> Result<SecondProof, Refusal> {
     let is_spoken = second_half(edge, state, account, typed)?.is_some_and(|half| half.matched);
-    Ok(if is_spoken && state.rules().diagnoses_set_ups() {
+    Ok(if is_spoken {
         SecondProof::Swapped
     } else {
         SecondProof::CardPassword(Verdict::Wrong)

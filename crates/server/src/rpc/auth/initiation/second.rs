@@ -97,7 +97,7 @@ impl CodeHolder<'_> {
                 let mailed = self.activation.mailed(now);
                 let is_mailed =
                     half_matches(edge, Some(account), mailed, ActivationHalf::Mailed, typed)?;
-                if is_mailed && !matched && state.rules().diagnoses_set_ups() {
+                if is_mailed && !matched {
                     return Ok(SecondProof::Swapped);
                 }
                 Ok(SecondProof::IssuedHalf { matched })
@@ -106,8 +106,7 @@ impl CodeHolder<'_> {
                 let open = self.activation.challenge(now).map(|challenge| {
                     card_challenge(line, self.portal, self.typed.to_owned(), challenge)
                 });
-                let verdict =
-                    CardVerdict::verify(edge, state, Some(account), signed, open.as_ref(), now);
+                let verdict = CardVerdict::verify(edge, state, signed, open.as_ref(), now);
                 Ok(verdict.into_proof(SecondProof::CardSignature, SecondProof::RejectedCard))
             }
         }

@@ -109,7 +109,7 @@ pub(super) async fn record(
     })?;
     check_display_text("detail", &submitted.detail)?;
     let session = (!submitted.session.is_empty()).then(|| read_session(&submitted.session));
-    let mut result = DrillResult {
+    let result = DrillResult {
         kind,
         session: session.transpose()?,
         passed: submitted.passed,
@@ -119,10 +119,6 @@ pub(super) async fn record(
         ended: read_optional_time(body.end_time.as_ref(), "end_time")?,
     };
     let line = edge.router().line(&call)?;
-    // During an upgrade the result is still recorded, and its detail stands in for this field.
-    if !line.state().rules().records_all_facts() {
-        result.not_tested = None;
-    }
     let command = domain::Command::Script(script::Command::RecordDrill(result));
     let request = (Some(key), WriteMode::from_flag(body.validate_only));
     edge.propose_or_validate(&call, &line, request, command)

@@ -8,7 +8,7 @@ use domain::schedule::session::{Command, Evidence};
 use domain::{Rejection, SessionId, State};
 use proto::operator::v1 as operator;
 
-use super::{evidence, older_repeats, read_page_start, read_session, rollover};
+use super::{evidence, read_page_start, read_session, rollover};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::approvals::{self, approval_request};
@@ -251,22 +251,16 @@ pub(super) async fn repeat_for_rollover(
     propose_unless_done(edge, call, commands).await
 }
 
-/// Repeats the items that ordinary commands repeat: a branch's revocation lists, and every item
-/// until the cluster runs rules version 6.
+/// Repeats the items that ordinary commands repeat: a branch's revocation lists.
 async fn repeat_by_commands(
     edge: &Edge,
     call: &CallHead,
     evidence: &Evidence,
     items: &[MustRepeat],
 ) -> Result<(), Refusal> {
-    for item in items {
-        let state = edge.node().main().state();
-        let commands = if item.of == AccessTarget::Cards {
-            let lists = evidence.revocations.iter().cloned().map(Box::new);
-            lists.map(domain::Command::SetRevocationList).collect()
-        } else {
-            Vec::from_iter(older_repeats::command(&state, evidence, item))
-        };
+    if items.iter().any(|item| item.of == AccessTarget::Cards) {
+        let lists = evidence.revocations.iter().cloned().map(Box::new);
+        let commands = lists.map(domain::Command::SetRevocationList).collect();
         propose_unless_done(edge, call, commands).await?;
     }
     Ok(())

@@ -34,7 +34,6 @@ mod drills;
 mod evidence;
 mod holds;
 mod listing;
-mod older_repeats;
 mod readiness;
 mod rollover;
 mod trail;

@@ -411,9 +411,7 @@ fn open(survey: &Survey<'_>, session: &Session) -> (Step, &'static str) {
         );
         return (Step::wait(text), ABANDON);
     }
-    let resumes =
-        state.rules().resumes_after_unopened_sessions() && interrupts_business(state, session, now);
-    let otherwise = if resumes {
+    let otherwise = if interrupts_business(state, session, now) {
         let seconds = resume::OPENING_GRACE_MS / 1_000;
         format!("; otherwise the primary resumes {seconds} s after it stopped")
     } else {

@@ -272,12 +272,12 @@ fn check_witness(survey: &Survey<'_>, view: &WitnessView<'_>, findings: &mut Fin
         .all
         .extend(automatic_promotion_off(view, survey.operators()));
     if let Some(order) = witness::standing_order(state) {
-        if !settings.unattended && state.rules().runs_unattended() {
+        if !settings.unattended {
             let observed = "the standing order covers neither a disaster in a drill or a \
                             switchover, nor reinstatement";
             let finding = Finding::upkeep(Code::AutomaticPromotionOff, Impact::Attention, observed);
             findings.add(finding.step(sign_order(survey.operators())));
-        } else if !settings.protects_drills && state.rules().protects_drills() {
+        } else if !settings.protects_drills {
             let observed = "the standing order does not let the primary skip an unapproved drill, \
                             or resume early if the secondary is lost in one";
             let finding = Finding::upkeep(Code::AutomaticPromotionOff, Impact::Note, observed);

@@ -3,7 +3,6 @@
 use domain::State;
 use domain::access::policy::Policy;
 use domain::access::registration::{CallerId, Registration};
-use domain::apply::rules::{V6, V7};
 use proto::health::Code;
 use proto::operator::v1::FindingImpact as Impact;
 
@@ -25,14 +24,9 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
             .runbook("docs/operate/configuration.md#the-policy");
         findings.add(finding.step(step));
     }
-    // Under earlier rules, operators could not follow the advice.
-    if state.header().rules_version >= V6 {
-        clients(state, findings);
-    }
-    if state.header().rules_version >= V7 {
-        let operators = live().filter(|one| matches!(one.holder, CallerId::Operator(_)));
-        waivers(state.policy(), operators.count(), findings);
-    }
+    clients(state, findings);
+    let operators = live().filter(|one| matches!(one.holder, CallerId::Operator(_)));
+    waivers(state.policy(), operators.count(), findings);
 }
 
 /// Names the scripts that read all that an operator can. That is no finding, because an audit feed
@@ -73,9 +67,6 @@ fn clients(state: &State, findings: &mut Findings) {
             "tidemark application update ID --real-days; on such a day, tidemark application admit";
         let finding = finding(observed).effect("people are not affected until such a day");
         findings.add(finding.step(Step::physical(step)));
-    }
-    if !state.rules().confirms_native_logins() {
-        return;
     }
     let unconfirmed = live().filter(|one| one.lacks_confirmation());
     for id in unconfirmed.map(|one| &one.settings.id).take(FINDINGS_MAX) {
