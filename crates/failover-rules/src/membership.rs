@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 ///
 /// They lag behind the centre's members. An added node votes only once every added node has caught
 /// up, and a removed node votes until then. So a majority of the members can miss a quorum. There
-/// is no set if a centre does not vote, or if its node runs release 0.4.0 or earlier.
+/// is no set if a centre does not vote.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Voters(pub Vec<BTreeSet<NodeId>>);
 

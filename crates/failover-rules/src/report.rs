@@ -28,7 +28,6 @@ pub struct FreezeReport {
     /// The members of the node's centre, once every entry up to `last` is applied.
     pub nodes: BTreeSet<NodeId>,
     /// That centre's Raft voters at `last`.
-    #[serde(default)]
     pub voters: Voters,
     /// The digest of the whole state, once every entry up to `last` is applied.
     pub digest: Digest,
@@ -40,24 +39,19 @@ pub struct FreezeReport {
     /// Whether replication is degraded, once every entry up to `last` is applied.
     pub degraded: bool,
     /// How many times replication has degraded in total.
-    #[serde(default)]
     pub degraded_count: u64,
     /// Whether a switchover is in progress, once every entry up to `last` is applied.
-    #[serde(default)]
     pub switching: bool,
     /// Summaries of the changes that are not known to be committed, oldest first and at most
     /// `UNCOMMITTED_LISTED_MAX`. They contain no secrets.
-    #[serde(default)]
     pub uncommitted: Vec<UncommittedChange>,
     /// The total number of changes that are not known to be committed, listed or not.
-    #[serde(default)]
     pub uncommitted_count: u64,
     /// Set if a grant of this witness proves that the primary has acknowledged no more than this
     /// log holds, given that it is the best of a majority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witness: Option<Box<WitnessReport>>,
     /// Whether the node may have been fenced for an override, and has not caught up since.
-    #[serde(default)]
     pub may_miss_override: bool,
 }
 

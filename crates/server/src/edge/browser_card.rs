@@ -64,10 +64,8 @@ pub(crate) struct CardTicket {
     challenge: Digest,
     pub(crate) front_end: FrontEndId,
     pub(crate) expires_at: UnixMs,
-    /// The typed user id, padded with spaces. Release 0.3.0 writes neither it nor the nonce.
-    #[serde(default)]
+    /// The typed user id, padded with spaces.
     user_id: String,
-    #[serde(default)]
     nonce: String,
 }
 

@@ -196,15 +196,6 @@ pub async fn assess_reinstatement(
     let records = records.await.map_err(not_reinstated)?;
     // The dropped entries may have removed or replaced some of the nodes.
     let last = found.last_members(name);
-    // Release 0.3.0 does not report the members at the end of its log.
-    let changes_nodes = |row: &Row| removals::changes_nodes(row, name);
-    if last.is_empty() && has_record(node, &found.tail, changes_nodes).await? {
-        return Err(not_reinstated(format!(
-            "the promotion dropped a change to the nodes of {name}, and the release on node {} \
-             cannot report which of them remained: upgrade the nodes of {name}, and repeat the command",
-            found.tail.node
-        )));
-    }
     let removed = removed_nodes::slots(node, found.tail.epoch).await;
     let removed = removed.map_err(not_reinstated)?;
     let add = former.returning(centres, state.header().rules_version, &last, dead, &removed);
@@ -387,9 +378,7 @@ fn coming_rules(node: &Node, state: &State) -> u32 {
 pub(crate) fn returning_problem(node: &Node, state: &State, id: NodeId) -> Option<String> {
     let report = node.monitor().recent_report(id)?;
     let facts = HostFacts::read(report.facts?);
-    let mut needed = state
-        .keys()
-        .filter(|key| key.needed() && !facts.key_proofs.is_empty());
+    let mut needed = state.keys().filter(|key| key.needed());
     let missing = needed.find(|key| !facts.key_proofs.contains(&key.reference().code));
     let wrapping = facts
         .key_wrapping

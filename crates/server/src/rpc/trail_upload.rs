@@ -51,7 +51,7 @@ impl FileChunk {
             let name = self.file.chars().filter(|one| !is_misleading(*one));
             reader.begin_part(&name.take(NAME_CHARS_MAX).collect::<String>());
         } else if is_first {
-            // Release 0.4.0 sends one file, without a name.
+            // A single file needs no name.
             reader.begin_part("the file");
         }
         reader.take(&self.chunk)?;

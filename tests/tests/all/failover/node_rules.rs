@@ -68,12 +68,14 @@ async fn minority_of_nodes_is_promoted_only_if_both_operators_declare_the_others
         refused(promote(&cluster, 2, 4, &terms).await),
         "NOT_PROMOTED"
     );
-    // An earlier release's CLI omits `dead_nodes`, even with `--name-dead 5,6`.
-    let released = PromotionTerms {
+    let undeclared = PromotionTerms {
         dead_nodes: None,
-        ..terms
+        ..terms.clone()
     };
-    let done = promote(&cluster, 2, 4, &released).await.unwrap();
+    let omitted = promote(&cluster, 2, 4, &undeclared).await;
+    assert_eq!(refused(omitted), "NOT_PROMOTED");
+    let declared = declaring(&terms, &[5, 6]);
+    let done = promote(&cluster, 2, 4, &declared).await.unwrap();
     assert_eq!(done.primary, WEST);
 
     // A node that returns although it was declared dead must not report the old primary.
@@ -97,8 +99,6 @@ async fn promotion_with_tampered_parameters_is_rejected_and_does_not_fence_the_p
     let mut alone = declaring(&terms, &[5, 6]);
     alone.voters.retain(|node, _| *node == 4);
     alone.left_out_node_ids = vec![5, 6];
-    assert_refused(&cluster, 4, &alone, "node 5 is running").await;
-    alone.dead_nodes = None;
     assert_refused(&cluster, 4, &alone, "node 5 is running").await;
 
     let mut beyond = terms.clone();

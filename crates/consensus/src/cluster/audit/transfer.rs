@@ -7,7 +7,7 @@ use domain::audit::{Head, Row};
 use domain::primitives::encoding;
 use domain::{LineRef, NodeId};
 use proto::peer::v1 as peer;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{StoredTrail, TrailCatalog};
 use crate::cluster::audit::audit_error;
@@ -154,7 +154,7 @@ impl TrailSource {
             .map_err(|status| self.failed(status.message()))
     }
 
-    /// Lists the source's audit trails that no longer grow. A peer of release 0.1.0 lists none.
+    /// Lists the source's audit trails that no longer grow.
     pub(super) async fn finished(self, audit: &AuditTrails) -> Result<Vec<FinishedTrail>, Error> {
         let peer = match self {
             Self::Peer(peer) => peer,
@@ -175,7 +175,6 @@ impl TrailSource {
                 let trails = response.into_inner().trails.into_iter();
                 Ok(trails.filter_map(FinishedTrail::from_message).collect())
             }
-            Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(Vec::new()),
             Ok(Err(status)) => Err(self.failed(status.message())),
             Err(_) => Err(self.failed("the request took too long")),
         }

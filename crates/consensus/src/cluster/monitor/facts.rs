@@ -29,7 +29,7 @@ pub struct DiskSpace {
 pub struct CertificateExpiry {
     /// The certificate's purpose: `node`, or `anchor/` followed by the trust anchor's name.
     pub name: String,
-    /// The start of its validity; 0 if the node does not report it.
+    /// The start of its validity.
     pub not_before: UnixMs,
     /// The expiry time.
     pub not_after: UnixMs,
@@ -62,7 +62,7 @@ pub struct HostFacts {
     pub certificates: Vec<CertificateExpiry>,
     /// The problem with the node's key file, if any.
     pub key_problem: Option<String>,
-    /// The fingerprint of each key in the key file; empty if unknown.
+    /// The fingerprint of each key in the key file.
     pub key_proofs: Vec<Digest>,
     /// The state of the node's key file, if it is wrapped.
     pub key_wrapping: Option<KeyWrapping>,

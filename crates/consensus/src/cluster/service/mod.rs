@@ -11,9 +11,8 @@ use std::pin::Pin;
 use domain::primitives::encoding;
 use domain::{Actor, LineId, NodeId, SessionId};
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
-use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use proto::peer::v1 as peer;
 use proto::peer::v1::peer_service_server::{PeerService, PeerServiceServer};
 use tonic::service::interceptor::InterceptedService;
@@ -27,7 +26,7 @@ use crate::cluster::membership::{join, rollback};
 use crate::cluster::monitor::status;
 use crate::cluster::{Node, audit};
 use crate::replication::line::{Error, forward};
-use crate::replication::transport::messages::{self, WireVoteRequest};
+use crate::replication::transport::messages;
 use crate::replication::transport::peers::MESSAGE_BYTES_MAX;
 use crate::replication::transport::transfer;
 use crate::replication::transport::versions::ProtocolCheck;
@@ -160,8 +159,7 @@ impl PeerService for Service {
         let request = request.into_inner();
         let line = self.line(request.line)?;
         let raft = &line.inner.raft;
-        let own = raft.metrics().borrow_watched().vote;
-        let vote = decoded::<WireVoteRequest>(&request.request)?.at_voter(own);
+        let vote = raft_message::<VoteRequest<TypeConfig>>(&request.request)?;
         rollback::admit(&self.node, &vote.vote).await?;
         let response = if request.pre_vote {
             line.unless_stopped(raft.pre_vote(vote)).await

@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use domain::primitives::encoding;
 use domain::{CentreName, NodeId};
 use futures::Stream;
 use futures::future::BoxFuture;
@@ -27,7 +26,7 @@ use tokio::sync::oneshot;
 use tonic::{Code, Status};
 
 use crate::replication::transport::heartbeat::{HeartbeatStream, Pacing};
-use crate::replication::transport::messages::{self, RaftMessage, WireVoteRequest};
+use crate::replication::transport::messages::{self, RaftMessage};
 use crate::replication::transport::peers::{self, Client, Peers};
 use crate::replication::transport::piggyback::{LastForwards, piggyback};
 use crate::replication::transport::transfer;
@@ -359,7 +358,7 @@ impl Link {
         let mut client = self.client()?;
         let message = peer::VoteRequest {
             line: Some(self.line.clone()),
-            request: encoding::encode(&WireVoteRequest::new(request)).into(),
+            request: messages::encode(request),
             pre_vote,
         };
         self.await_rpc(RPCTypes::Vote, option.hard_ttl(), async move {

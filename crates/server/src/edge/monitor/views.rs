@@ -54,9 +54,8 @@ pub(crate) struct NodeView {
     pub(crate) runs_as: NodeId,
     /// Whether that machine reports that it is fenced.
     pub(crate) is_fenced: bool,
-    /// Whether the node has frozen its main line to prepare a promotion. `None` for version 0.1.0,
-    /// which does not report this.
-    pub(crate) frozen: Option<bool>,
+    /// Whether the node has frozen its main line to prepare a promotion.
+    pub(crate) frozen: bool,
     pub(crate) clock_step_held_ms: Option<u64>,
     pub(crate) stalls: Vec<Lag>,
     pub(crate) centre: CentreName,
@@ -91,7 +90,7 @@ impl NodeView {
             id,
             runs_as: id,
             is_fenced: false,
-            frozen: None,
+            frozen: false,
             clock_step_held_ms: None,
             stalls: Vec::new(),
             centre: centre.clone(),
@@ -128,7 +127,7 @@ impl NodeView {
     }
 
     pub(crate) fn is_frozen(&self) -> bool {
-        self.frozen == Some(true)
+        self.frozen
     }
 
     pub(crate) fn lacks_witness(&self) -> bool {
@@ -195,7 +194,7 @@ fn certificate(one: &facts::CertificateExpiry) -> operator::NodeCertificate {
     operator::NodeCertificate {
         name: one.name.clone(),
         expire_time: Some(convert::time(one.not_after)),
-        start_time: (one.not_before.0 > 0).then(|| convert::time(one.not_before)),
+        start_time: Some(convert::time(one.not_before)),
     }
 }
 
@@ -291,7 +290,7 @@ fn node_view(edge: &Edge, centre: &Centre, node: &domain::topology::cluster::Nod
         node_view.clock_is_off = !own.clock_verdict().is_good();
         node_view.version = VERSION.to_owned();
         node_view.facts = own.monitor().facts();
-        node_view.frozen = Some(own.failover().standing().releasable().is_some());
+        node_view.frozen = own.failover().standing().releasable().is_some();
         node_view.clock_step_held_ms = own.clock_step_held_ms();
         node_view.contacts = own.monitor().contacts();
         let contact = own.witness().contact();
@@ -319,7 +318,7 @@ fn node_view(edge: &Edge, centre: &Centre, node: &domain::topology::cluster::Nod
         };
         node_view.runs_as = NodeId(report.node);
         node_view.is_fenced = report.fenced;
-        node_view.frozen = report.frozen;
+        node_view.frozen = report.frozen();
         node_view.clock_step_held_ms = report.clock_step_held_ms;
         if let Some(contact) = report.witness {
             node_view.is_ready_to_promote = contact.ready_to_promote;
@@ -477,7 +476,7 @@ impl NodeView {
         };
         Self {
             last_contact_ms: Some(0),
-            frozen: Some(false),
+            frozen: false,
             lines: vec![main],
             ..Self::without_report(NodeId(id), &CentreName::parse("east").unwrap())
         }

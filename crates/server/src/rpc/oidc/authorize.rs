@@ -416,7 +416,6 @@ impl<'a> VerifiedRequest<'a> {
         let detail = "the person did not confirm the login";
         let mut next = self.refuse(demands, Cause::Unconfirmed, detail, None);
         if let Next::Refusal(refusal) = &mut next {
-            refusal.detail = confirmation::UNSUPPORTED.to_owned();
             refusal.confirmation = confirmation;
         }
         next

@@ -5,10 +5,6 @@
 
 use domain::Digest;
 
-/// Only a front end that does not know `CAUSE_UNCONFIRMED` shows this.
-pub(super) const UNSUPPORTED: &str =
-    "the person must confirm this login, which needs a portal of release 0.5.0 or later";
-
 /// Returns the value that confirms this request. It depends on the login's token, so the program
 /// that made the request cannot compute it.
 pub(super) fn expected(issuer: &str, parameters: &str, token: &str) -> String {

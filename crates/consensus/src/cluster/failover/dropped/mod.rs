@@ -77,7 +77,7 @@ pub struct FoundTail {
 
 impl FoundTail {
     /// The centre's nodes after the dropped entries, which may have changed them. Empty if nothing
-    /// was dropped, or if the node that was read is too old to report them.
+    /// was dropped.
     #[must_use]
     pub fn last_members(&self, centre: &CentreName) -> BTreeSet<NodeId> {
         let nodes = self.nodes.iter().filter(|_| self.tail.records() > 0);

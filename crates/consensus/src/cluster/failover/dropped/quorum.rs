@@ -45,7 +45,7 @@ impl DroppedTails {
         if read.as_ref().is_some_and(|one| !one.members.is_empty()) {
             return read;
         }
-        // Release 0.3.0 lists them only in a freeze report, and only if the node is one of them.
+        // That request also writes the audit trail, and so can fail where a freeze report does not.
         // A fenced node sends that report without storing the freeze.
         let request = self
             .client

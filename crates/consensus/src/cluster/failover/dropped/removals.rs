@@ -38,8 +38,7 @@ pub fn unread(state: &State) -> impl Iterator<Item = (&DroppedHistory, u64)> {
 }
 
 /// Whether this audit record is of a change to the centre's nodes.
-#[must_use]
-pub fn changes_nodes(row: &Row, centre: &CentreName) -> bool {
+fn changes_nodes(row: &Row, centre: &CentreName) -> bool {
     let change = row.read_facts().and_then(Facts::into_node_change);
     row.verdict == Verdict::Done && change.is_some_and(|change| change.centre == *centre)
 }

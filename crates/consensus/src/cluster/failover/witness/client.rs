@@ -99,8 +99,7 @@ impl WitnessClient {
         lock(&self.responses).unbroken_for(Instant::now())
     }
 
-    /// Checks that a witness responds at its address, has its key, serves this cluster, and knows
-    /// the powers of these settings.
+    /// Checks that a witness responds at its address, has its key, and serves this cluster.
     ///
     /// # Errors
     /// The cause, for an operator.
@@ -109,17 +108,11 @@ impl WitnessClient {
         let tenure = witness::tenure(&self.local.main().state());
         let tenure = tenure.ok_or("the cluster is still initialising")?;
         let channel = self.local.peers().witness_channel(settings)?;
-        let dry_run = async |operation| {
-            let request = self.request(settings, &tenure, operation);
-            let message = (&tenure.primary, &request);
-            (self.exchange(channel.clone(), settings, message, None, true)).await
-        };
-        let (record, _) = dry_run(Operation::Read).await?;
-        if settings.protects_drills {
-            // An older witness cannot decode this request.
-            let reply = dry_run(Operation::EndLease(Opening { epoch: 0, index: 0 })).await;
-            reply.map_err(|_| OLD_RELEASE)?;
-        }
+        let request = self.request(settings, &tenure, Operation::Read);
+        let message = (&tenure.primary, &request);
+        let (record, _) = self
+            .exchange(channel, settings, message, None, true)
+            .await?;
         Ok(record)
     }
 
@@ -319,8 +312,6 @@ impl WitnessClient {
     }
 }
 
-/// The error of `WitnessClient::probe` for a witness that lacks a power of the settings.
-pub const OLD_RELEASE: &str = "it runs an older release than the nodes";
 /// The problem of a node that finds another server at the witness's address.
 pub const OTHER_KEY: &str = "the server at this address does not have the witness's key";
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 use domain::topology::witness::{self, Operation, Position};
 use tokio::time::{Instant, MissedTickBehavior};
 
-pub use self::client::{OLD_RELEASE, OTHER_KEY, RecordVerifier, WitnessClient};
+pub use self::client::{OTHER_KEY, RecordVerifier, WitnessClient};
 use crate::cluster::Node;
 use crate::replication::Line;
 
@@ -123,5 +123,5 @@ fn has_claimant(node: &Node, sequence: u64) -> bool {
     let mut contacts =
         reports.filter_map(|(ago, report)| report.witness.filter(|_| ago < CLAIMANT_SILENCE));
     node.witness().claimed.load(Ordering::SeqCst) == sequence
-        || contacts.any(|contact| contact.claimed_sequence.is_none_or(|own| own == sequence))
+        || contacts.any(|contact| contact.claimed_sequence == Some(sequence))
 }

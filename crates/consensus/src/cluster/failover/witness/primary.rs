@@ -78,22 +78,14 @@ async fn next_command(node: &Node, main: &Line) -> Option<domain::Command> {
     let step = ledger.next_step((&tenure, needs_grant), &signed.record, secondary);
     let usage = match step.ok()?? {
         Step::Propose(entry) => RecordUse::from(&entry),
-        Step::Send(mut request) if is_reachable => {
+        Step::Send(request) if is_reachable => {
             // Without a quorum, a grant would be useless here, and would prevent a promotion.
             if !has_quorum(main).await {
                 return None;
             }
             let message = (&tenure.primary, &request);
             let sent = node.witness().call(witnessing.settings(), message, false);
-            let mut refusal = sent.await.ok()?.1?;
-            if (request.operation, refusal) == (Operation::Clear, Refusal::OtherTenure) {
-                // A witness of release 0.3.0 begins every tenure degraded.
-                request.operation = Operation::Degrade;
-                let sent =
-                    node.witness()
-                        .call(witnessing.settings(), (&tenure.primary, &request), false);
-                refusal = sent.await.ok()?.1?;
-            }
+            let refusal = sent.await.ok()?.1?;
             tracing::warn!(%refusal, "the witness refused the primary's request");
             return None;
         }

@@ -2,7 +2,7 @@
 //!
 //! openraft's structs change between its releases, and nodes of two tidemark releases share a
 //! cluster. So openraft is built without serde, and each message is converted here. The field names
-//! are those that release 0.4.0 sends. A new field must be optional; an older node ignores it.
+//! must not change. A new field must be optional; a node of the previous release ignores it.
 
 #[cfg(test)]
 mod tests;
@@ -192,7 +192,7 @@ pub(crate) enum WireAppendError {
     HigherVote(WireVote),
 }
 
-/// The log id that the follower lacks. Release 0.4.0 reads it as a plain log id.
+/// The log id that the follower lacks.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct WireConflict {
     leader_id: WireLeader,
@@ -241,35 +241,28 @@ impl RaftMessage for AppendResult<TypeConfig> {
 pub(crate) struct WireVoteRequest {
     vote: WireVote,
     last_log_id: Option<WireLogId>,
-    /// Whether a leader has handed over to the candidate, so that its lease need not run out first.
-    #[serde(default)]
-    leadership_transfer: bool,
-    /// That leader. Release 0.4.0 sends only the flag.
+    /// The leader that has handed over to the candidate, so that its lease need not run out first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     leadership_transfer_from: Option<WireVote>,
 }
 
-impl WireVoteRequest {
-    pub(crate) fn new(request: &VoteRequest<TypeConfig>) -> Self {
-        Self {
-            vote: request.vote.into(),
-            last_log_id: request.last_log_id.map(Into::into),
-            leadership_transfer: request.leadership_transfer_from.is_some(),
-            leadership_transfer_from: request.leadership_transfer_from.map(Into::into),
+impl RaftMessage for VoteRequest<TypeConfig> {
+    type Wire = WireVoteRequest;
+
+    fn to_wire(&self) -> WireVoteRequest {
+        WireVoteRequest {
+            vote: self.vote.into(),
+            last_log_id: self.last_log_id.map(Into::into),
+            leadership_transfer_from: self.leadership_transfer_from.map(Into::into),
         }
     }
 
-    /// Converts the request at a voter whose vote is `own`. A successor stands in the term after
-    /// its leader's, so a transfer that names no leader is taken to come from `own` if that fits.
-    /// A mistake costs only an election: no read relies on a voter's lease.
-    pub(crate) fn at_voter(self, own: Vote) -> VoteRequest<TypeConfig> {
-        let is_next_term = own.leader_id.term.checked_add(1) == Some(self.vote.leader_id.term);
-        let implied = (self.leadership_transfer && is_next_term).then_some(own);
-        VoteRequest {
-            vote: self.vote.into(),
-            last_log_id: self.last_log_id.map(Into::into),
-            leadership_transfer_from: self.leadership_transfer_from.map(Into::into).or(implied),
-        }
+    fn from_wire(wire: WireVoteRequest) -> Result<Self, String> {
+        Ok(Self {
+            vote: wire.vote.into(),
+            last_log_id: wire.last_log_id.map(Into::into),
+            leadership_transfer_from: wire.leadership_transfer_from.map(Into::into),
+        })
     }
 }
 

@@ -1,4 +1,5 @@
-//! Pins each message to the shape that release 0.4.0 sends. JSON shows the same names as MessagePack.
+//! Pins each message to the shape that the previous release sends. JSON shows the same names as
+//! MessagePack.
 
 use serde_json::{Value, json};
 
@@ -55,17 +56,10 @@ fn appends_and_their_results_keep_their_shape() {
 }
 
 #[test]
-fn conflict_with_a_hint_is_a_plain_log_id_to_an_older_leader() {
-    #[derive(Deserialize)]
-    enum OlderError {
-        Conflict(WireLogId),
-    }
+fn conflict_keeps_its_hint() {
     let mut conflict = log_id(4);
     conflict["hint"] = json!([log_id(1), log_id(2)]);
-    let result: AppendResult<TypeConfig> = round_trip(&json!({"Err": {"Conflict": conflict}}));
-    let older: Result<(), OlderError> = encoding::decode(&encode(&result)).unwrap();
-    let OlderError::Conflict(at) = older.err().unwrap();
-    assert_eq!(json!(at), log_id(4));
+    let _same: AppendResult<TypeConfig> = round_trip(&json!({"Err": {"Conflict": conflict}}));
 }
 
 #[test]
@@ -91,29 +85,18 @@ fn vote_responses_snapshots_and_transfers_keep_their_shape() {
 }
 
 #[test]
-fn handover_is_understood_in_both_directions() {
-    let leader = Vote::new_committed(3, 2);
-    let request = VoteRequest {
-        vote: Vote::new(4, 1),
-        last_log_id: None,
-        leadership_transfer_from: Some(leader),
-    };
-    let mut sent = json!(WireVoteRequest::new(&request));
-    assert_eq!(sent["leadership_transfer"], true, "an older voter reads it");
-    let from = |sent: &Value, own| {
-        let wire: WireVoteRequest = serde_json::from_value(sent.clone()).unwrap();
-        wire.at_voter(own).leadership_transfer_from
-    };
-    let later = Vote::new_committed(4, 3);
-    assert_eq!(from(&sent, later), Some(leader));
+fn vote_request_names_the_leader_that_handed_over() {
+    let mut sent = json!({
+        "vote": vote(4), "last_log_id": log_id(9), "leadership_transfer_from": vote(3),
+    });
+    let request: VoteRequest<TypeConfig> = round_trip(&sent);
+    let leader = Some(Vote::new_committed(3, 2));
+    assert_eq!(request.leadership_transfer_from, leader);
 
-    // An older candidate names no leader.
-    let fields = sent.as_object_mut().unwrap();
-    fields.remove("leadership_transfer_from").unwrap();
-    assert_eq!(from(&sent, leader), Some(leader));
-    assert_eq!(from(&sent, later), None, "the request was delayed");
-    sent["leadership_transfer"] = json!(false);
-    assert_eq!(from(&sent, leader), None);
+    // Release 0.6.0 also sends a flag, which it does not need to receive.
+    sent["leadership_transfer"] = json!(true);
+    let wire: WireVoteRequest = encoding::decode(&encoding::encode(&sent)).unwrap();
+    assert_eq!(wire.leadership_transfer_from.map(Vote::from), leader);
 }
 
 #[test]

@@ -67,13 +67,10 @@ pub(super) fn terms(terms: &Terms) -> operator::PromotionTerms {
     }
 }
 
-/// Returns the nodes that the operator declares dead. Clients before release 0.3.0 do not send that
-/// field, so their signed list of left-out nodes is used instead. That is safe, because those
-/// clients require `--name-dead` before they sign.
+/// Returns the nodes that the operator declares dead.
 pub(super) fn read_dead_nodes(terms: &operator::PromotionTerms) -> BTreeSet<NodeId> {
-    let declared = terms.dead_nodes.as_ref();
-    let ids = declared.map_or(&terms.left_out_node_ids, |dead| &dead.node_ids);
-    ids.iter().copied().map(NodeId).collect()
+    let ids = terms.dead_nodes.iter().flat_map(|dead| &dead.node_ids);
+    ids.copied().map(NodeId).collect()
 }
 
 pub(super) fn loss(loss: Loss) -> operator::Loss {

@@ -4,7 +4,6 @@
 //! confirmed then, so it is checked against this node's own state, and again when it is applied.
 
 use consensus::Line;
-use consensus::cluster::failover::witness::OLD_RELEASE;
 use consensus::replication::line;
 use consensus::replication::transport::wire;
 use domain::schedule::session::Fencing;
@@ -168,25 +167,18 @@ impl WitnessChange<'_> {
         approvals::approve(self.edge, self.call, self.approval, self.command(false)).await
     }
 
-    /// Checks that a new witness can be used, and that the current one knows any new powers. That one
-    /// may be down.
+    /// Checks that a new witness can be used. The current one may be down.
     async fn check_witness(&self, old: Option<&Settings>, new: &Settings) -> Result<(), Refusal> {
-        let kept = old.filter(|old| (old.key, &old.address) == (new.key, &new.address));
-        if kept.is_some_and(|old| old.protects_drills || !new.protects_drills) {
+        if old.is_some_and(|old| (old.key, &old.address) == (new.key, &new.address)) {
             return Ok(());
         }
-        let (why, next) = match self.edge.node().witness().probe(new).await {
-            Err(why) if why == OLD_RELEASE => (why, "upgrade the witness, and repeat the command"),
-            Err(why) if kept.is_none() => (
-                why,
-                "start it with tidemark witness serve, and check --address and --key",
-            ),
-            Ok(_) | Err(_) => return Ok(()),
+        let Err(why) = self.edge.node().witness().probe(new).await else {
+            return Ok(());
         };
         let (node, address) = (self.edge.node().id(), &new.address);
         Err(check_failed(
             format!("node {node} cannot use the witness at {address}: {why}"),
-            next,
+            "start it with tidemark witness serve, and check --address and --key",
         ))
     }
 

@@ -363,13 +363,7 @@ fn check_lines(views: &[NodeView], epoch: u64, operators: u32, findings: &mut Fi
                     Step::wait("wait for it to join"),
                 );
             } else if !line.running {
-                let mut step = Step::physical(format!("read the log of node {id}, and restart it"));
-                // Release 0.1.0 does not report that it is frozen.
-                if is_main && node.frozen.is_none() && !node.is_fenced {
-                    step = step
-                        .or_run(&format!("centre release --centre {}", node.centre))
-                        .check_first("it is frozen for a promotion that nobody will finish");
-                }
+                let step = Step::physical(format!("read the log of node {id}, and restart it"));
                 let observed = format!("node {id}: {name} has stopped there");
                 add(Code::NodeNotReady, Impact::Service, observed, step);
             }

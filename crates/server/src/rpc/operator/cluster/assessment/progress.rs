@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn frozen_nodes_of_a_centre_are_one_finding() {
         let mut nodes = cluster([9, 9, 9]);
-        (nodes[1].frozen, nodes[2].frozen) = (Some(true), Some(true));
+        (nodes[1].frozen, nodes[2].frozen) = (true, true);
         let words = [
             "nodes 2, 3 of east",
             "tidemark centre release --centre east",
