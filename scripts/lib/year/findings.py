@@ -45,9 +45,10 @@ def alerts_and_status(world: World) -> list[str]:
     status = world.cli.run("status --timeout=5s", ANY)
     if not status.has_data():
         return [*found, f"status failed: {status.stderr}"]
-    if status.json()["verdict"] != "OK":
-        found += [f"status: {reason}" for reason in status.json()["reasons"]]
-    return found
+    document = status.json()
+    # Both lists start with the findings that affect the verdict.
+    pairs = zip(document["reasons"], document["findings"], strict=False)
+    return found + [f"status: {reason}" for reason, finding in pairs if finding["impact"] != "note"]
 
 
 def doctor(world: World) -> list[str]:

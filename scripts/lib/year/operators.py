@@ -23,7 +23,7 @@ SILENCED = (
     # Only a note. `doctor` warns after a day.
     r"status: .* awaits? review",
     # Some drills take business hours on purpose.
-    r"(doctor timetable|status: calendar): .*is within business hours",
+    r"(doctor timetable|status:.* calendar): .*is within business hours",
     # Granting a drill is planned work, which `PausingDrill` does on the day.
     r"status: .* no grant or approval lets anybody open it",
 )
@@ -130,7 +130,7 @@ ROUTINE: Runbook = [
     # The remedies below are refused while a branch waits for its rollover.
     (r"doctor rollover: (\S+): \d+ changes must be repeated", roll_over),
     (r"doctor standing order:.*witness mode automatic", sign_standing_order),
-    (r"(doctor grants|status): standing grant", renew_grants),
+    (r"(doctor grants|status(: \w+)?): standing grant", renew_grants),
     (r"doctor holidays:", load_holidays),
     (r"doctor reviews: \d", review_removals),
     (r"start the backup job again|repair its timer", start_backup_job),
@@ -155,7 +155,7 @@ def outline(finding: str) -> str:
 def is_overlooked(world: World, finding: str) -> bool:
     """Operators read warnings about grants only in some weeks, so that some grants expire."""
     return (
-        finding.startswith(("doctor grants: standing grant", "status: standing grant"))
+        re.match(r"(doctor grants|status(: \w+)?): standing grant", finding) is not None
         and world.clock.today().isocalendar().week % 4 != 0
     )
 

@@ -77,7 +77,7 @@ async fn change_that_the_secondary_lacks_is_flagged_as_degraded() {
     assert!(
         reasons
             .iter()
-            .any(|reason| reason.starts_with("degraded since")),
+            .any(|reason| reason.contains(": degraded since")),
         "{reasons:?}"
     );
     let counted = degraded.protection.unwrap().degraded_count;

@@ -124,7 +124,7 @@ fn assert_removals_need_review(cluster: &Cluster) {
     let mentions_reviews = |status: &serde_json::Value| {
         let notes = status["reasons"].as_array().unwrap().iter();
         let mut notes = notes.map(|note| note.as_str().unwrap());
-        notes.any(|note| note.starts_with("2 removals of access await"))
+        notes.any(|note| note.contains(": 2 removals of access await"))
     };
     until("status is OK and reports the pending reviews", || {
         let status = json(cluster, &["status"]);

@@ -57,7 +57,7 @@ fn drill_by_hand_is_a_note_until_it_can_be_approved_and_is_listed_afterwards() {
         .advises("wait", "wait until 18:40")
         .stays();
     let reasons = READER.status(&cluster)["reasons"].to_string();
-    assert!(!reasons.contains("lets anybody open it"), "{reasons}");
+    assert!(reasons.contains("\"DRILL_UNAPPROVED: "), "{reasons}");
 
     advance(&cluster, EAST, "18:45");
     let due = READER

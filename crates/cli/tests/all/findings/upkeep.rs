@@ -132,8 +132,6 @@ fn firm_without_an_administrator_is_a_note_until_it_has_one() {
     cluster.import_with(&["account", "import", &people, "--participants", &firms]);
     let create = "account create participants/F1/delegatedAdmins/";
     let missing = READER.sees_with(&cluster, Code::AdministratorMissing, create);
-    let status = READER.status(&cluster);
-    assert!(!status["reasons"].to_string().contains("F1"), "{status}");
     cluster.expect(&["status"], DONE, &["no active administrator in F1"]);
 
     let made = change(

@@ -15,7 +15,10 @@ use crate::failover::centres::switch;
 use crate::failover::under_load::all_fronts;
 use client::request;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
-use proto::operator::v1::{CentreRole, CentreStatus, GetStatusRequest, GetStatusResponse, Verdict};
+use proto::operator::v1::{
+    CentreRole, CentreStatus, FindingImpact, GetStatusRequest, GetStatusResponse, HealthFinding,
+    Verdict,
+};
 use tests::cast::{CARD, CHAN, CHEUNG, HO, LAU, LEE, MAK, SIT, TAM, WONG};
 use tests::cluster::{EAST, WEST, until, until_ok};
 use tests::login::By;
@@ -80,14 +83,16 @@ pub(crate) async fn wait_until_healthy(cluster: &Cluster, after: &str) {
         for node in 1..=6 {
             let status = status(cluster, node).await;
             let status = status.ok_or_else(|| format!("node {node} does not respond"))?;
-            // Ignore calendar warnings, which persist after the primary moves, pending reviews, and
-            // the pause of codes after a promotion.
-            let is_ignorable = |reason: &String| {
-                reason.starts_with("calendar: ")
-                    || reason.starts_with("CODES_PAUSED")
-                    || reason.contains("of access await")
+            // Ignore notes, calendar warnings, which persist after the primary moves, pending
+            // reviews, and the pause of codes after a promotion.
+            let is_ignorable = |finding: &HealthFinding| {
+                finding.impact() == FindingImpact::Note
+                    || finding.code == "CODES_PAUSED"
+                    || finding.observed.starts_with("calendar: ")
+                    || finding.observed.contains("of access await")
             };
-            let is_healthy = status.reasons.iter().all(is_ignorable) && !status.digests_differ;
+            let findings = &status.assessment.as_ref().unwrap().findings;
+            let is_healthy = findings.iter().all(is_ignorable) && !status.digests_differ;
             if !is_healthy || status.nodes.iter().any(|node| !node.reachable) {
                 return Err(format!("node {node} reports {:?}", status.reasons));
             }

@@ -131,7 +131,7 @@ async fn firm_sees_only_its_own_access_and_its_reviews_stay_off_the_operators_st
 
     cluster.suspend(&admin, &HO).await.unwrap();
     let reasons = cluster.status(1).await.reasons;
-    assert!(!reasons.concat().contains("review"), "{reasons:?}");
+    assert!(!reasons.concat().contains("of access await"), "{reasons:?}");
     cluster.end().await;
 }
 

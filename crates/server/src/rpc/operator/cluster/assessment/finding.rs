@@ -8,22 +8,6 @@ use proto::operator::v1::{
 
 use crate::convert;
 
-/// The codes that begin their entry in `reasons`. Released clients and scripts match on them.
-const PREFIXED: [Code; 12] = [
-    Code::ServiceDown,
-    Code::NodeFrozen,
-    Code::NodeStalled,
-    Code::ClockAhead,
-    Code::ClockStepHeld,
-    Code::CertificateExpired,
-    Code::KeyUnwrapFailing,
-    Code::RecoveryKeyInUse,
-    Code::WitnessUnusable,
-    Code::WitnessOverridden,
-    Code::PromotedAutomatically,
-    Code::CodesPaused,
-];
-
 /// A finding describes at most this many things of one kind.
 const DESCRIBED_MAX: usize = 5;
 
@@ -101,8 +85,6 @@ pub(super) struct Finding {
     pub(super) observed: String,
     pub(super) next: Option<Step>,
     pub(super) effect: &'static str,
-    /// Whether `reasons` lists it.
-    pub(super) is_reason: bool,
     /// Another name under which `doctor` lists it; usually empty.
     pub(super) second_check: &'static str,
     check: &'static str,
@@ -127,7 +109,6 @@ impl Finding {
             observed: observed.into(),
             next: None,
             effect,
-            is_reason: true,
             second_check: "",
             check: code.check(),
             precheck: Impact::Unspecified,
@@ -137,13 +118,9 @@ impl Finding {
         }
     }
 
-    /// A note that matters only before a planned operation, as much as `precheck` states. Released
-    /// versions of `doctor` find these themselves, so `reasons` omits them.
+    /// A note that matters only before a planned operation, as much as `precheck` states.
     pub(super) fn upkeep(code: Code, precheck: Impact, observed: impl Into<String>) -> Self {
-        Self {
-            is_reason: false,
-            ..Self::new(code, Impact::Note, observed).precheck(precheck)
-        }
+        Self::new(code, Impact::Note, observed).precheck(precheck)
     }
 
     pub(super) fn step(mut self, step: Step) -> Self {
@@ -184,10 +161,7 @@ impl Finding {
 
     /// Its entry in `reasons`.
     pub(super) fn reason(&self) -> String {
-        let mut text = self.observed.clone();
-        if PREFIXED.contains(&self.code) {
-            text = format!("{}: {text}", self.code);
-        }
+        let mut text = format!("{}: {}", self.code, self.observed);
         if let Some(Step(next)) = &self.next {
             text = format!("{text}: {}", next.sentence());
         }
@@ -281,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reason_keeps_its_prefix_and_names_the_fact_before_the_command() {
+    fn reason_starts_with_its_code_and_names_the_fact_before_the_command() {
         let step = Step::physical("start east; if it is lost, promote west")
             .or_run("centre promote --to west --accept-split-brain")
             .reason("east is lost")

@@ -143,12 +143,7 @@ pub(super) fn judge(survey: &Survey<'_>, rollover: Option<&RolloverStatus>) -> J
         verdict,
         verdict_before_opening: before_opening.max().unwrap_or(Verdict::Ok),
         summary,
-        reasons: findings
-            .all
-            .iter()
-            .filter(|one| one.is_reason)
-            .map(text)
-            .collect(),
+        reasons: findings.all.iter().map(text).collect(),
         removal_checks: findings.all.iter().filter_map(removal_check).collect(),
         assessment: Assessment {
             login: Some(answers::login(survey, &findings)),

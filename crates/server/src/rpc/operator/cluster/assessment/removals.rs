@@ -342,7 +342,7 @@ mod tests {
             baseline: None,
         };
         let text = describe_hold(&State::unfounded(), &hold).unwrap().reason();
-        assert!(text.starts_with("account U1 is on hold"), "{text}");
+        assert!(text.contains(": account U1 is on hold"), "{text}");
         assert!(text.contains("drill-1 item 7"), "{text}");
         assert!(text.contains("answer-holds drill-1 --repeat 7"), "{text}");
     }
