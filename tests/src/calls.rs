@@ -31,7 +31,19 @@ where
         .await?)
 }
 
-/// Like [`call`], for one message without a token.
+/// Names the current rules version, without which a node refuses an update that replaces a record.
+fn with_rules<M>(mut request: Request<M>) -> Request<M> {
+    let version = domain::state::RULES_VERSION.into();
+    request.metadata_mut().insert(proto::header::RULES, version);
+    request
+}
+
+/// Wraps an update for a call without retries, with the current rules version.
+pub fn update<M>(message: M) -> Request<M> {
+    with_rules(Request::new(message))
+}
+
+/// Like [`call`], for one message without a token. It names the current rules version.
 ///
 /// # Errors
 /// As [`call`].
@@ -43,6 +55,7 @@ pub async fn send<M: Clone, T, Fut>(
 where
     Fut: Future<Output = Result<Response<T>, Status>>,
 {
+    let rpc = |channel, request: Request<M>| rpc(channel, with_rules(request));
     Ok(pool(endpoints).send(message.clone(), rpc).await?)
 }
 

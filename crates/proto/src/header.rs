@@ -24,7 +24,8 @@ pub const BRANCH: &str = "branch";
 /// The value of [`LINE`] with which a script directs a `CanaryService` call to a shadow drill.
 pub const SHADOW: &str = "shadow";
 /// The request header in which a client names the rules version that it knows. An update keeps the
-/// stored fields of later versions. Without the header, the version is 6.
+/// stored fields of later versions. An update that replaces a record is refused without the header,
+/// or with a version below 8.
 pub const RULES: &str = "tidemark-rules";
 /// A response header for operators, once for each safeguard that their change weakens. Its value is
 /// a sentence for people. A dry run and a first approval have it too.

@@ -1,20 +1,14 @@
 //! Operator helpers that read and set the policy.
 
+use client::rpc;
 use domain::access::approval::Act;
 use domain::access::policy::Policy;
 use proto::operator::v1::policy_service_client::PolicyServiceClient;
 use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::calls::send;
 use crate::cluster::Cluster;
-
-/// Without this header, a node hides and keeps the policy's newer keys, as for an older client.
-fn with_rules<M>(mut request: Request<M>) -> Request<M> {
-    let version = domain::state::RULES_VERSION.into();
-    request.metadata_mut().insert(proto::header::RULES, version);
-    request
-}
 
 impl Cluster {
     /// Reads the current policy.
@@ -25,7 +19,7 @@ impl Cluster {
         let response = send(
             self.operators(1),
             &GetPolicyRequest {},
-            |channel, request| PolicyServiceClient::new(channel).get_policy(with_rules(request)),
+            rpc!(PolicyServiceClient::get_policy),
         );
         toml::from_str(&response.await.unwrap().policy_toml).unwrap()
     }
@@ -42,9 +36,11 @@ impl Cluster {
             approval: Some(self.signed(operator, &act).await),
             ..SetPolicyRequest::default()
         };
-        let response = send(self.operators(operator), &message, |channel, request| {
-            PolicyServiceClient::new(channel).set_policy(with_rules(request))
-        });
+        let response = send(
+            self.operators(operator),
+            &message,
+            rpc!(PolicyServiceClient::set_policy),
+        );
         Ok(response.await?.approval_count)
     }
 

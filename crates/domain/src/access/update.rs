@@ -2,7 +2,9 @@
 //!
 //! Suppose that a release adds a policy key. An older CLI neither sends nor signs that key, so its
 //! update would reset it. A client therefore names the rules version that it knows, and `apply`
-//! takes every later field from the stored record. The audit record names those fields.
+//! takes every later field from the stored record. The audit record names those fields. A node
+//! refuses such an update from a client below `ClientRules::OLDEST`. The rows for earlier versions
+//! remain, because old entries replay with them.
 //!
 //! A caller's restrictions are kept in the same way, but for every client: replacing a key must not
 //! widen its access by omission.
@@ -17,30 +19,28 @@ use super::policy::Policy;
 use super::registration::{self, RegistrationTerms, Restriction};
 use crate::apply::Effect;
 use crate::apply::envelope::Command;
-use crate::apply::outcome::{self, Rejection};
-use crate::apply::rules::{Rules, V5, V6, V7, V8};
+use crate::apply::outcome;
+use crate::apply::rules::{V6, V7, V8};
 use crate::audit::Kind;
 use crate::auth::authenticator::passkey::PasskeySettings;
 use crate::sso;
 use crate::sso::application::Settings;
 use crate::sso::options::ClientOptions;
 use crate::state::State;
+use crate::topology::witness;
 
 /// The rules version that a client knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientRules(u32);
 
 impl ClientRules {
-    /// Applies to a client that names no version. Releases 0.3.0 and 0.4.0 send the same bytes, and
-    /// the later one must stay able to clear its own fields.
-    pub const UNNAMED: Self = Self(V6);
-    /// The tables list no field of this version or an earlier one.
-    pub const OLDEST: u32 = V5;
+    /// The oldest version whose updates a node accepts.
+    pub const OLDEST: u32 = V8;
 
-    /// Returns `None` for a version below `OLDEST`.
+    /// A client that knows this version.
     #[must_use]
-    pub fn new(version: u32) -> Option<Self> {
-        (version >= Self::OLDEST).then_some(Self(version))
+    pub fn new(version: u32) -> Self {
+        Self(version)
     }
 
     /// Returns the policy as this client can parse it, and the keys that were left out.
@@ -64,27 +64,6 @@ impl ClientRules {
             }
             Some(_) | None => command,
         }
-    }
-
-    /// Whether the client repeats a caller's restrictions itself, so that its operator signs them.
-    #[must_use]
-    pub fn signs_kept_restrictions(self) -> bool {
-        self.0 >= V8
-    }
-
-    /// Checks that a new key would not lose a restriction that the line's rules cannot keep yet.
-    ///
-    /// # Errors
-    /// `UpgradeIncomplete`.
-    pub fn check_new_key(self, state: &State, terms: &RegistrationTerms) -> Result<(), Rejection> {
-        let stored = state.registrations.get(&terms.holder);
-        let replaced = stored.filter(|stored| stored.key != terms.key);
-        let dropped = replaced.map(|stored| terms.clone().keep_restrictions(stored));
-        let is_lost = |one: &Restriction| *one != Restriction::Limited || self.0 >= V7;
-        if dropped.iter().flatten().any(is_lost) {
-            state.rules().require(Rules::keeps_caller_restrictions)?;
-        }
-        Ok(())
     }
 
     fn unknown<T>(self, fields: &[Field<T>]) -> impl Iterator<Item = &Field<T>> {
@@ -158,6 +137,27 @@ impl ClientRules {
         }
         Some((Command::Sso(update), kept))
     }
+}
+
+/// Whether the command replaces a whole record, so that its meaning depends on the fields that its
+/// client knows.
+#[must_use]
+pub fn replaces_record(command: &Command) -> bool {
+    if let Command::Witness(command) = command {
+        return matches!(
+            **command,
+            witness::Command::Change {
+                change: witness::Change::Set(_),
+                ..
+            }
+        );
+    }
+    matches!(
+        command,
+        Command::SetPolicy { .. }
+            | Command::Registration(registration::Command::Register { .. })
+            | Command::Sso(sso::Command::Register { .. })
+    )
 }
 
 /// An update from a client that does not know every field of the record.

@@ -6,6 +6,7 @@
 use credential::approval::{self, Error};
 use domain::access::approval::{Act, Approval, Signed};
 use domain::access::registration::CallerId;
+use domain::access::update::{self, ClientRules};
 use domain::apply::request::Key;
 use domain::primitives::id::OperatorId;
 use domain::{Answer, Command, Rejection, State};
@@ -24,7 +25,8 @@ use crate::identity::Caller;
 ///
 /// # Errors
 /// `APPROVAL_UNSIGNED`, `APPROVAL_EXPIRED`, `APPROVAL_TOO_LONG`, `APPROVAL_OTHER_KEY` or
-/// `APPROVAL_DIFFERS`; `NOT_ALLOWED` if the caller is not an operator.
+/// `APPROVAL_DIFFERS`; `NOT_ALLOWED` if the caller is not an operator; `MALFORMED_RULES` for an
+/// update without the client's rules version.
 pub fn attach_approval(
     edge: &Edge,
     call: &CallHead,
@@ -34,9 +36,27 @@ pub fn attach_approval(
 ) -> Result<Command, Refusal> {
     let act = Act::from_command(state, &command)
         .ok_or_else(|| Refusal::Internal("this command does not take an approval".to_owned()))?;
+    let command = mark_update(call, state, command)?;
     let (_, approval) = verify_approval(edge, call, state, approval, &act)?;
-    let command = call.client_rules.mark(state, command);
     Ok(Command::Signed(Box::new(Signed { approval, command })))
+}
+
+/// Makes an update keep the fields that its client does not know. Refuses it if the client does not
+/// state which those are, because it could reset one unnoticed.
+fn mark_update(call: &CallHead, state: &State, command: Command) -> Result<Command, Refusal> {
+    match call.client_rules {
+        Some(client) => Ok(client.mark(state, command)),
+        None if update::replaces_record(&command) => {
+            let (header, oldest) = (proto::header::RULES, ClientRules::OLDEST);
+            let should_be = format!(
+                "{oldest} or more, because this update replaces a whole record; nothing was changed. \
+                 Send the header `{header}: {oldest}`, and every field of rules version {oldest} \
+                 (release 0.6.0): one that you omit is reset. The CLI does so from that release on"
+            );
+            Err(Refusal::malformed(Field::Other("rules"), &should_be))
+        }
+        None => Ok(command),
+    }
 }
 
 /// One operator's approval of an operation. Build it with `approval_request`.
@@ -87,7 +107,7 @@ pub async fn approve(
     let (line, state) = edge.router().read_latest(call).await?;
     let unsigned = approval_request.is_unsigned_dry_run();
     let command = match unsigned {
-        true => call.client_rules.mark(&state, command),
+        true => mark_update(call, &state, command)?,
         false => attach_approval(edge, call, &state, approval_request.approval, command)?,
     };
     let request = (Some(approval_request.key), approval_request.write_mode);

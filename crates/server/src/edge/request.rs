@@ -73,8 +73,8 @@ pub struct CallHead {
     pub token: Option<TokenId>,
     /// The reason from `REASON_HEADER`, if present.
     pub reason: Option<String>,
-    /// The rules version that the client knows.
-    pub(crate) client_rules: ClientRules,
+    /// The rules version that the client knows; `None` if it names none, or one that is too old.
+    pub(crate) client_rules: Option<ClientRules>,
     /// The caller's deadline, from the `grpc-timeout` header.
     pub deadline: Option<Instant>,
     /// Whether the caller's gRPC library has sent this call before.
@@ -322,15 +322,16 @@ fn reason(metadata: &MetadataMap) -> Result<Option<String>, Refusal> {
     Ok(Some(text.to_owned()))
 }
 
-fn client_rules(metadata: &MetadataMap) -> Result<ClientRules, Refusal> {
+fn client_rules(metadata: &MetadataMap) -> Result<Option<ClientRules>, Refusal> {
     let Some(value) = metadata.get(proto::header::RULES) else {
-        return Ok(ClientRules::UNNAMED);
+        return Ok(None);
     };
-    let version = value.to_str().ok().and_then(|text| text.parse().ok());
-    version.and_then(ClientRules::new).ok_or_else(|| {
-        let should_be = format!("a rules version of {} or more", ClientRules::OLDEST);
+    let version: Option<u32> = value.to_str().ok().and_then(|text| text.parse().ok());
+    let version = version.ok_or_else(|| {
+        let should_be = format!("a version number, such as {}", ClientRules::OLDEST);
         Refusal::malformed(Field::Other("rules"), &should_be)
-    })
+    })?;
+    Ok((version >= ClientRules::OLDEST).then(|| ClientRules::new(version)))
 }
 
 /// Parses the `grpc-timeout` header, which is a number followed by a unit letter.

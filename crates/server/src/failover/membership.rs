@@ -378,7 +378,10 @@ fn coming_rules(node: &Node, state: &State) -> u32 {
 pub(crate) fn returning_problem(node: &Node, state: &State, id: NodeId) -> Option<String> {
     let report = node.monitor().recent_report(id)?;
     let facts = HostFacts::read(report.facts?);
-    let mut needed = state.keys().filter(|key| key.needed());
+    // A node that has just started reports no keys yet.
+    let mut needed = state
+        .keys()
+        .filter(|key| key.needed() && !facts.key_proofs.is_empty());
     let missing = needed.find(|key| !facts.key_proofs.contains(&key.reference().code));
     let wrapping = facts
         .key_wrapping

@@ -7,10 +7,7 @@
 use consensus::Line;
 use consensus::storage::audit::Selector;
 use domain::access::approval::{self, Act, ApprovalMap, ApprovedAct, ID_DIGITS, Withdrawal};
-use domain::access::registration::RegistrationTerms;
-use domain::access::update::ClientRules;
 use domain::audit::{Row, sentence};
-use domain::auth::portal::Portal;
 use domain::directory::account::By;
 use domain::directory::participant::ParticipantChange;
 use domain::primitives::encoding::{decode, encode};
@@ -51,15 +48,12 @@ struct Entry {
     expires_at: UnixMs,
     /// When the last approval's audit record was written, if it has a reason.
     recorded_at: Option<UnixMs>,
-    /// The operation as an older client signed it, if the node has added a default or a restriction.
-    signed_act: Option<Act>,
 }
 
 impl Entry {
     fn from_approvals(state: &State, about: String, act: Act, by: &ApprovalMap) -> Option<Self> {
         let expiries = by.values().map(|approval| approval.statement.expires_at);
         Some(Self {
-            signed_act: without_default(&act, by).or_else(|| without_restrictions(&act, by)),
             about,
             act,
             approvers: by.keys().map(ToString::to_string).collect(),
@@ -81,46 +75,6 @@ impl Entry {
         );
         !stays || self.count() < self.needed
     }
-}
-
-/// Returns a native client's registration without `confirms_logins`, if that is what was signed.
-fn without_default(act: &Act, by: &ApprovalMap) -> Option<Act> {
-    let mut signed = act.clone();
-    let (Act::Application(settings, _) | Act::Client(ClientException::Overlap(settings, _))) =
-        &mut signed
-    else {
-        return None;
-    };
-    settings.client.as_mut()?.options.confirms_logins = false;
-    let digest = signed.digest();
-    let is_signed = by.values().all(|one| one.statement.arguments == digest);
-    is_signed.then_some(signed)
-}
-
-/// Returns a caller's registration without the restrictions that it keeps, if that is what was signed.
-fn without_restrictions(act: &Act, by: &ApprovalMap) -> Option<Act> {
-    let Act::Register(terms) = act else {
-        return None;
-    };
-    let both = vec![Portal::Ccms, Portal::Dms];
-    let sent = [
-        (false, &terms.portals),
-        (false, &both),
-        (terms.drill, &both),
-    ];
-    sent.into_iter()
-        .map(|(drill, portals)| {
-            Act::Register(RegistrationTerms {
-                drill,
-                limited: false,
-                portals: portals.clone(),
-                ..terms.clone()
-            })
-        })
-        .find(|signed| {
-            by.values()
-                .all(|one| one.statement.arguments == signed.digest())
-        })
 }
 
 /// Returns the operations that a line's state holds.
@@ -165,7 +119,6 @@ fn stored(state: &State, now: UnixMs) -> Vec<Entry> {
             needed: 2,
             expires_at: request.expires_at,
             recorded_at: None,
-            signed_act: None,
         })
     });
     acts.chain(requests).collect()
@@ -270,18 +223,6 @@ async fn list(
     for (line, state) in &lines {
         let mut entries = Vec::from_iter(in_memory.take());
         entries.extend(stored(state, now));
-        for entry in &mut entries {
-            // An older CLI prints the id of what it signed. That of release 0.4.0 also distrusts a node
-            // that lists a field which it does not know.
-            let lists_as_signed = if matches!(entry.act, Act::Register(_)) {
-                !call.client_rules.signs_kept_restrictions()
-            } else {
-                call.client_rules == ClientRules::UNNAMED
-            };
-            if let Some(signed) = entry.signed_act.take().filter(|_| lists_as_signed) {
-                entry.act = signed;
-            }
-        }
         entries.retain(|entry| match wanted {
             "" => entry.is_waiting(),
             id => entry.act.id() == id,

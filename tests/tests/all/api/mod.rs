@@ -29,9 +29,13 @@ as R8 and S34 refer to the numbered [requirements](../rules/REQUIREMENTS.md) and
 [security rules](../rules/STANDARDS.md).
 ";
 
-const OPERATORS: &str = "These are served on the operator listener. A client sends the rules \
-version that it knows in the header `tidemark-rules`, so that its updates \
-[keep later fields](../operate/compatibility.md#updates).";
+const OPERATORS: &str = "These are served on the operator listener.
+
+`SetPolicy`, `RegisterApplication`, the four methods that register a caller, and `ChangeWitness` \
+with settings replace a whole record. They need the header `tidemark-rules` with the rules version \
+that the client knows, such as `tidemark-rules: 8`. Send every field of that version; the node \
+[keeps later fields](../operate/compatibility.md#updates). Without the header, or below version 8, \
+they fail with `MALFORMED_RULES`, and change nothing. No other call needs it.";
 
 const TERMS: &str = "
 ## Reads and writes

@@ -55,7 +55,8 @@ pub(crate) async fn register(cluster: &Cluster, client: &str, phishing_resistant
         };
         // No deadline: the call waits for an RSA key.
         let mut service = ApplicationServiceClient::new(cluster.dial_operator(operator, 1));
-        let registered = Box::pin(service.register_application(message)).await;
+        let registered =
+            Box::pin(service.register_application(tests::calls::update(message))).await;
         registered.unwrap();
     }
 }

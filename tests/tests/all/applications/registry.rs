@@ -59,9 +59,11 @@ async fn submit(
     message: RegisterApplicationRequest,
 ) -> Result<RegisterApplicationResponse, Status> {
     let mut client = ApplicationServiceClient::new(cluster.dial_operator(operator, 1));
-    Ok(Box::pin(client.register_application(message))
-        .await?
-        .into_inner())
+    Ok(
+        Box::pin(client.register_application(tests::calls::update(message)))
+            .await?
+            .into_inner(),
+    )
 }
 
 async fn approve(

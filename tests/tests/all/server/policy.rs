@@ -4,6 +4,7 @@ use domain::access::approval::Act;
 use drill::scenario::seen;
 use proto::operator::v1::policy_service_client::PolicyServiceClient;
 use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
+use tests::calls::update;
 use tests::cluster::{Cluster, Shape};
 
 use super::support::{EAST, reason};
@@ -53,7 +54,11 @@ async fn policy_update_with_stale_etag_is_rejected_but_a_retry_succeeds() {
         }
     };
     let first = set(1, "the first");
-    let response = client.set_policy(first.clone()).await.unwrap().into_inner();
+    let response = client
+        .set_policy(update(first.clone()))
+        .await
+        .unwrap()
+        .into_inner();
     assert_eq!((response.approval_count, response.needed_count), (1, 2));
     let in_force = client.get_policy(GetPolicyRequest {}).await.unwrap();
     assert_eq!(
@@ -66,18 +71,18 @@ async fn policy_update_with_stale_etag_is_rejected_but_a_retry_succeeds() {
         approval: None,
         ..set(2, "the first")
     };
-    let refused = other.set_policy(unsigned).await.unwrap_err();
+    let refused = other.set_policy(update(unsigned)).await.unwrap_err();
     assert_eq!(reason(&refused), "APPROVAL_UNSIGNED");
-    other.set_policy(set(2, "the first")).await.unwrap();
+    other.set_policy(update(set(2, "the first"))).await.unwrap();
     let second = set(1, "the second");
-    let refused = client.set_policy(second).await.unwrap_err();
+    let refused = client.set_policy(update(second)).await.unwrap_err();
     assert_eq!(reason(&refused), "ETAG_MISMATCH");
     // A retry of the request that succeeded succeeds again, despite its stale etag.
     let again = SetPolicyRequest {
         approval: set(1, "the first").approval,
         ..first
     };
-    client.set_policy(again).await.unwrap();
+    client.set_policy(update(again)).await.unwrap();
     let in_force = client.get_policy(GetPolicyRequest {}).await.unwrap();
     assert!(in_force.into_inner().policy_toml.contains("the first"));
     cluster.end().await;

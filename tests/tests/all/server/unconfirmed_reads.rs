@@ -93,7 +93,10 @@ async fn set_strict_mode(cluster: &Cluster) {
             ..SetPolicyRequest::default()
         };
         let mut client = PolicyServiceClient::new(cluster.dial_operator(operator, EAST));
-        client.set_policy(request).await.unwrap();
+        client
+            .set_policy(tests::calls::update(request))
+            .await
+            .unwrap();
     }
 }
 

@@ -62,7 +62,7 @@ pub struct HostFacts {
     pub certificates: Vec<CertificateExpiry>,
     /// The problem with the node's key file, if any.
     pub key_problem: Option<String>,
-    /// The fingerprint of each key in the key file.
+    /// The fingerprint of each key in the key file; empty if unknown.
     pub key_proofs: Vec<Digest>,
     /// The state of the node's key file, if it is wrapped.
     pub key_wrapping: Option<KeyWrapping>,

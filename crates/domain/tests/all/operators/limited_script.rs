@@ -68,7 +68,8 @@ fn under_rules_7_only_an_older_client_keeps_the_limit() {
     let mut world = World::in_session_1_under(V7);
     by_both(&mut world, &limit(script_holder()));
     let old = |world: &World, key| {
-        ClientRules::UNNAMED.mark(&world.state, register(script_holder(), key, &[]))
+        ClientRules::new(domain::apply::rules::V6)
+            .mark(&world.state, register(script_holder(), key, &[]))
     };
     let same = old(&world, 50);
     assert_eq!(world.rejected(&operator("ann"), same), Rejection::AlreadySo);
@@ -83,7 +84,7 @@ fn under_rules_7_only_an_older_client_keeps_the_limit() {
     let detail = row.unwrap().detail.as_deref().unwrap();
     assert!(detail.ends_with("kept, not signed: limited"), "{detail}");
 
-    let current = ClientRules::new(V7).unwrap();
+    let current = ClientRules::new(V7);
     let lifting = current.mark(&world.state, register(script_holder(), 51, &[]));
     by_both(&mut world, &lifting);
     assert!(limit_of(&world).is_none());

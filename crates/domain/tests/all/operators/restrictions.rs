@@ -78,7 +78,7 @@ fn new_key_keeps_each_restriction_whichever_client_sends_it() {
                 if is_retired {
                     world.done(&operator("ann"), retire(terms.holder.clone()));
                 }
-                let sent = match client.and_then(ClientRules::new) {
+                let sent = match client.map(ClientRules::new) {
                     Some(client) => client.mark(&world.state, command(&terms)),
                     None => command(&terms),
                 };
@@ -135,22 +135,11 @@ fn same_key_can_gain_a_portal_but_loses_no_other_restriction() {
 }
 
 #[test]
-fn rules_7_replay_as_released_and_a_node_refuses_what_they_cannot_keep() {
+fn rules_7_replay_as_released() {
     let incomplete = Rejection::UpgradeIncomplete { needed: V8 };
     for (restriction, holder) in CASES {
         let mut world = restricted(V7, restriction, holder);
-        let (terms, client) = (plain(holder, 71), ClientRules::new(V7).unwrap());
-        assert_eq!(
-            client.check_new_key(&world.state, &terms),
-            Err(incomplete.clone())
-        );
-        assert_eq!(
-            client.check_new_key(&world.state, &plain(holder, 70)),
-            Ok(())
-        );
-        let oldest = ClientRules::UNNAMED.check_new_key(&world.state, &terms);
-        assert_eq!(oldest.is_ok(), restriction == Restriction::Limited);
-
+        let terms = plain(holder, 71);
         let lifting = RegistrationTerms {
             lifts: [restriction].into(),
             ..terms.clone()

@@ -20,7 +20,7 @@ pub(crate) fn native(confirms_logins: bool) -> Settings {
 /// Registers as a client of this rules version, and returns the stored settings.
 fn register_knowing(world: &mut World, version: u32, settings: &Settings) -> Settings {
     for who in ["ann", "ben"] {
-        let client = ClientRules::new(version).unwrap();
+        let client = ClientRules::new(version);
         let command = client.mark(&world.state, approval(settings, false, "first"));
         world.done(&operator(who), command);
     }

@@ -10,7 +10,7 @@ use domain::auth::authenticator::passkey::PasskeySettings;
 use super::*;
 
 fn knowing(version: u32) -> ClientRules {
-    ClientRules::new(version).unwrap()
+    ClientRules::new(version)
 }
 
 /// Submits the command as a node would for this client, and returns the number of approvals.
@@ -76,10 +76,10 @@ fn update_keeps_unknown_options_and_its_records_name_them() {
 }
 
 #[test]
-fn client_that_knows_an_option_or_names_no_version_clears_it() {
+fn client_that_knows_an_option_clears_it() {
     let (world, _) = with_options(V7);
     let update = approval(&settings(WIKI), false, "");
-    for client in [ClientRules::UNNAMED, knowing(V6), knowing(V7)] {
+    for client in [knowing(V6), knowing(V7)] {
         assert_eq!(client.mark(&world.state, update.clone()), update);
     }
 }

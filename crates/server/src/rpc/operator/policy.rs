@@ -2,10 +2,9 @@
 
 use credential::webauthn;
 use domain::access::policy::Policy;
-use domain::access::update::ClientRules;
 use domain::auth::authenticator::allow_list::AllowList;
 use domain::directory::account::unused::UnusedRule;
-use domain::{ClusterId, Rejection, State};
+use domain::{ClusterId, State};
 use proto::ErrorReason;
 use proto::operator::v1 as operator;
 
@@ -116,7 +115,10 @@ async fn get(
 ) -> Result<operator::GetPolicyResponse, Refusal> {
     let state = edge.router().view_main(&call).await.state;
     // A CLI parses the policy before it signs, and cannot parse a key that it does not know.
-    let (policy, hidden) = call.client_rules.visible_policy(state.policy());
+    let (policy, hidden) = match call.client_rules {
+        Some(client) => client.visible_policy(state.policy()),
+        None => (state.policy().clone(), Vec::new()),
+    };
     let mut policy_toml = text(&policy)?;
     if !hidden.is_empty() {
         let hidden = hidden.join(", ");
@@ -128,22 +130,6 @@ async fn get(
         etag: policy.digest().to_string(),
         policy_toml,
     })
-}
-
-/// Release 0.3.0 sends a policy unsigned if it cannot parse a key. The obvious remedy, deleting the
-/// key, would turn its setting off.
-fn explain_unsigned(refusal: Refusal, policy: &Policy) -> Refusal {
-    let oldest = ClientRules::new(ClientRules::OLDEST);
-    let keys = oldest.map(|oldest| oldest.visible_policy(policy).1.join(", "));
-    match keys.filter(|keys| !keys.is_empty() && refusal.is(&Rejection::ApprovalUnsigned)) {
-        Some(keys) => refusal.explained(
-            Some(format!(
-                "the policy is not signed; tidemark 0.3.0 cannot sign one that has {keys}"
-            )),
-            "use the tidemark version that the nodes run; deleting a key turns its setting off",
-        ),
-        None => refusal,
-    }
 }
 
 async fn set(
@@ -200,12 +186,8 @@ async fn set(
     }
     // Leave the etag check to the state machine, which first recognises a retry. Checked here, the
     // retry of a committed request would fail on its outdated etag.
-    let command = domain::Command::SetPolicy {
-        policy: policy.clone(),
-        seen,
-    };
-    let approved = approvals::approve(edge, &call, approval_request, command).await;
-    let (have, need) = approved.map_err(|refusal| explain_unsigned(refusal, &policy))?;
+    let command = domain::Command::SetPolicy { policy, seen };
+    let (have, need) = approvals::approve(edge, &call, approval_request, command).await?;
     Ok(operator::SetPolicyResponse {
         policy_toml,
         approval_count: have,

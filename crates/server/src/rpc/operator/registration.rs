@@ -71,17 +71,6 @@ async fn register(
     reason: &str,
 ) -> Result<(u32, u32), Refusal> {
     let reason = call.reason(reason)?;
-    if !edge
-        .node()
-        .main()
-        .state()
-        .rules()
-        .keeps_caller_restrictions()
-    {
-        let (_, state) = edge.router().read_latest(call).await?;
-        (call.client_rules.check_new_key(&state, &registering))
-            .map_err(|rejection| Refusal::rejected(rejection, edge.now(&state)))?;
-    }
     let command = domain::Command::Registration(Command::Register {
         registering,
         reason,

@@ -100,6 +100,7 @@ async fn loopback_code_is_bound_to_the_requested_port(p: &Provider) {
     let (registered, requested) = ("http://127.0.0.1/cb", "http://127.0.0.1:49152/cb");
     let native = p.register("native", |_, client| {
         (client.public_client, client.redirect_uris) = (true, vec![registered.to_owned()]);
+        client.confirm_logins = true;
     });
     let native = native.await;
     let page = native

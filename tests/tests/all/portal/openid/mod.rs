@@ -177,7 +177,7 @@ async fn register(
         };
         let mut service = ApplicationServiceClient::new(site.cluster.dial_operator(operator, 1));
         // The first registration waits for an RSA key.
-        let call = Box::pin(service.register_application(message));
+        let call = Box::pin(service.register_application(tests::calls::update(message)));
         let response = tokio::time::timeout(4 * WAIT_TIMEOUT, call).await.unwrap();
         secret = response.unwrap().into_inner().client_secret;
     }

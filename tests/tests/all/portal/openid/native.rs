@@ -1,15 +1,9 @@
 //! The person's confirmation of a public client that any local program could pose as.
 
-use proto::operator::v1::ListApprovalsRequest;
-use proto::operator::v1::approval_service_client::ApprovalServiceClient;
 use tests::cast::WONG;
 
 use super::relying_party::{CALLBACK, SILENT, STATE, TOKEN, VERIFIER, decode_form};
-use super::{
-    Act, ApplicationServiceClient, ApplicationSettings, ClientSettings, ISSUER, Page, Portal,
-    Provider, RegisterApplicationRequest, RelyingParty, assert_framed_by, confirm,
-    confirmation_form, read_settings,
-};
+use super::{Page, Provider, RelyingParty, assert_framed_by, confirm, confirmation_form};
 
 pub(super) const LOOPBACK: (&str, &str) = ("redirect_uri", "http://127.0.0.1:49152/cb");
 const SCHEME: (&str, &str) = ("redirect_uri", "com.example.app:/back");
@@ -26,16 +20,14 @@ async fn native_client_gets_a_code_only_after_the_person_confirms() {
             person_can_decline,
             confirmation_is_bound_to_its_request_and_its_form,
             new_login_is_no_confirmation_and_voids_an_earlier_one,
-            older_client_finds_the_registration_that_it_signed,
         ]
     );
     provider.end().await;
 }
 
-/// Registers the client as an older CLI does, which knows nothing of confirmations.
 pub(super) async fn register(p: &Provider) -> RelyingParty {
     let client = p.register("desktop", |_, client| {
-        client.public_client = true;
+        (client.public_client, client.confirm_logins) = (true, true);
         client.redirect_uris = [CALLBACK, LOOPBACK.1, SCHEME.1].map(str::to_owned).into();
     });
     client.await
@@ -137,39 +129,4 @@ async fn new_login_is_no_confirmation_and_voids_an_earlier_one(p: &Provider) {
         returned(&confirm(&browser, &page).await, "code");
     }
     confirmation_form(&confirm(&browser, &first).await);
-}
-
-/// Its second operator runs `approval sign`, which checks the listed operation against the id.
-async fn older_client_finds_the_registration_that_it_signed(p: &Provider) {
-    let settings = ApplicationSettings {
-        application: "waiting".to_owned(),
-        label: "Waiting".to_owned(),
-        portal: Portal::Ccms.into(),
-        client: Some(ClientSettings {
-            issuer: ISSUER.to_owned(),
-            public_client: true,
-            redirect_uris: vec![SCHEME.1.to_owned()],
-            ..ClientSettings::default()
-        }),
-        ..ApplicationSettings::default()
-    };
-    let act = Act::Application(Box::new(read_settings(&settings).unwrap()), false);
-    let cluster = &p.site.cluster;
-    let message = RegisterApplicationRequest {
-        approval: Some(Box::pin(cluster.signed(1, &act)).await),
-        request_id: cluster.id(),
-        settings: Some(settings),
-        reason: "test".to_owned(),
-        ..RegisterApplicationRequest::default()
-    };
-    let mut service = ApplicationServiceClient::new(cluster.dial_operator(1, 1));
-    let registered = Box::pin(service.register_application(message)).await;
-    assert_eq!(registered.unwrap().into_inner().approval_count, 1);
-    let mut service = ApprovalServiceClient::new(cluster.dial_operator(2, 1));
-    let listed = Box::pin(service.list_approvals(ListApprovalsRequest {
-        id: act.id(),
-        preview_act: Vec::new(),
-    }))
-    .await;
-    assert_eq!(listed.unwrap().into_inner().approvals.len(), 1);
 }

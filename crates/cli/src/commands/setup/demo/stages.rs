@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use client::{Pool, Timeouts, rpc};
+use client::{Pool, Timeouts};
 use domain::access::approval::Act;
 use domain::sso::application::Settings;
 use jiff::tz::{Offset, TimeZone};
@@ -126,10 +126,11 @@ impl DemoOperators {
             };
             let nodes = self.0.at_primary(number)?.with_timeouts(timeouts);
             let response = settled(|| {
-                nodes.send(
-                    message.clone(),
-                    rpc!(ApplicationServiceClient::register_application),
-                )
+                nodes.send(message.clone(), |channel, mut request| {
+                    let rules = domain::state::RULES_VERSION.into();
+                    request.metadata_mut().insert(proto::header::RULES, rules);
+                    ApplicationServiceClient::new(channel).register_application(request)
+                })
             });
             secret = response.await?.client_secret;
         }

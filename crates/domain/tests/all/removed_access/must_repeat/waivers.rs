@@ -237,12 +237,12 @@ fn turning_the_setting_on_is_a_removal_and_an_older_client_keeps_it() {
     rule.apply(&mut held);
     assert_eq!(held, on);
 
-    let (mut policy, hidden) = ClientRules::UNNAMED.visible_policy(&on);
+    let (mut policy, hidden) = ClientRules::new(domain::apply::rules::V6).visible_policy(&on);
     assert_eq!((&policy, hidden), (&off, vec!["two_operator_waivers"]));
     policy.activations_an_hour = 1;
     let update = Command::SetPolicy { policy, seen };
     for who in ["ann", "ben"] {
-        let marked = ClientRules::UNNAMED.mark(&world.state, update.clone());
+        let marked = ClientRules::new(domain::apply::rules::V6).mark(&world.state, update.clone());
         world.done(&operator(who), marked);
     }
     let stored = world.state.policy();
