@@ -31,6 +31,13 @@ pub fn padding(first_row: &str) -> String {
     ",".repeat(columns.saturating_sub(2)) + "\r\n"
 }
 
+/// Whether a report that begins with these bytes has the columns of access reviews.
+#[must_use]
+pub fn has_reviews(beginning: &[u8]) -> bool {
+    let first_row = beginning.split(|byte| *byte == b'\r').next();
+    String::from_utf8_lossy(first_row.unwrap_or_default()).contains(REVIEW_COLUMNS)
+}
+
 /// Hashes a report as it is written.
 #[derive(Debug, Default)]
 pub struct ReportSigner(Sha256);

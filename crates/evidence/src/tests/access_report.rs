@@ -1,7 +1,7 @@
 //! Tests the signature of an access report.
 
 use super::fixture::{keyring, keys};
-use crate::export::access_report::{COLUMNS, REVIEW_COLUMNS, ReportSigner, verify};
+use crate::export::access_report::{COLUMNS, REVIEW_COLUMNS, ReportSigner, has_reviews, verify};
 
 #[test]
 fn access_report_verifies_only_as_signed_and_a_name_cannot_add_to_its_heading() {
@@ -34,4 +34,12 @@ fn assert_verifies_only_as_signed(header: &str, end: &str) {
             assert_eq!(read(bytes), None, "byte {at}");
         }
     }
+}
+
+#[test]
+fn only_the_first_row_shows_that_a_report_has_reviews() {
+    let with = format!("{COLUMNS}{REVIEW_COLUMNS}\r\n");
+    assert!(has_reviews(with.as_bytes()));
+    let without = format!("{COLUMNS}\r\nnote{REVIEW_COLUMNS}\r\n");
+    assert!(!has_reviews(without.as_bytes()));
 }

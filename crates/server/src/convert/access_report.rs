@@ -12,20 +12,9 @@ use spreadsheet::{id_cell, text_cell};
 pub struct ReportLayout {
     /// One row for each person, instead of one for each fact.
     pub by_person: bool,
-    /// The columns after the twelfth.
-    pub extra: ExtraColumns,
-}
-
-/// The columns at the end of a report.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ExtraColumns {
-    /// For older clients, which verify only a file with twelve columns.
-    None,
-    /// The last review, and who made it.
-    Review,
-    /// Only a report of the present can have the last login, because the trail does not keep it with
-    /// the access.
-    ReviewAndLogin,
+    /// Adds the last login. Only a report of the present can have it, because the trail does not keep
+    /// it with the access.
+    pub has_last_login: bool,
 }
 
 impl ReportLayout {
@@ -37,11 +26,12 @@ impl ReportLayout {
         } else {
             COLUMNS
         };
-        match self.extra {
-            ExtraColumns::None => format!("{first}\r\n"),
-            ExtraColumns::Review => format!("{first}{REVIEW_COLUMNS}\r\n"),
-            ExtraColumns::ReviewAndLogin => format!("{first}{REVIEW_COLUMNS}{LOGIN_COLUMN}\r\n"),
-        }
+        let last = if self.has_last_login {
+            LOGIN_COLUMN
+        } else {
+            ""
+        };
+        format!("{first}{REVIEW_COLUMNS}{last}\r\n")
     }
 
     /// Returns the start of the file, with a row for each type and value.
@@ -59,7 +49,7 @@ impl ReportLayout {
     /// Appends the row or rows of one account.
     pub fn write(self, text: &mut String, access: &AccountAccess<'_>, zone: &Zone) {
         if self.by_person {
-            write_person(text, access, zone, self);
+            write_person(text, access, zone);
             text.push_str(&self.row_end(access, zone, "account", true));
         } else {
             write_facts(text, access, zone, self);
@@ -74,9 +64,6 @@ impl ReportLayout {
         kind: &str,
         is_reviewed: bool,
     ) -> String {
-        if self.extra == ExtraColumns::None {
-            return "\r\n".to_owned();
-        }
         let review = access.review.as_ref().filter(|_| is_reviewed);
         let mut text = review.map_or_else(
             || ",,,".to_owned(),
@@ -86,7 +73,7 @@ impl ReportLayout {
                 format!(",{},{maker},{checker}", zone.format(one.at))
             },
         );
-        if self.extra == ExtraColumns::ReviewAndLogin {
+        if self.has_last_login {
             let at = access.account.last_login.filter(|_| kind == "account");
             text.push(',');
             text.extend(at.map(|at| zone.format(at)));
@@ -146,11 +133,11 @@ fn write_facts(text: &mut String, access: &AccountAccess<'_>, zone: &Zone, layou
 }
 
 /// Appends the first twelve cells of an account's single row.
-fn write_person(text: &mut String, access: &AccountAccess<'_>, zone: &Zone, layout: ReportLayout) {
+fn write_person(text: &mut String, access: &AccountAccess<'_>, zone: &Zone) {
     let account = access.account;
     let lines = |kind: &'static str| access.lines.iter().filter(move |line| line.kind == kind);
     // The row ends with the review, which would otherwise seem to cover a later role.
-    let shows_review = layout.extra != ExtraColumns::None && access.review.is_some();
+    let shows_review = access.review.is_some();
     let list = |kind| {
         let values = lines(kind).map(|line| {
             let is_new = shows_review && kind == "role" && !line.is_reviewed;

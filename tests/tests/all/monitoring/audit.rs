@@ -219,7 +219,6 @@ async fn administrator_can_read_only_the_audit_records_of_their_own_firm() {
     assert_eq!(refused(reads), "NOT_ALLOWED");
     let message = ExportAuditRequest {
         line: "main".to_owned(),
-        all_epochs: true,
     };
     let exported = AuditServiceClient::new(front.channel.clone())
         .export_audit(request_as(message, &token.text))
@@ -347,7 +346,6 @@ async fn signed_audit_checkpoint_verifies_with_the_cluster_public_key() {
 async fn export_error(endpoint: &Endpoint, line: &str) -> Option<Status> {
     let message = ExportAuditRequest {
         line: line.to_owned(),
-        all_epochs: true,
     };
     let mut client = AuditServiceClient::new(endpoint.channel.clone());
     let mut parts = match client.export_audit(request(message)).await {

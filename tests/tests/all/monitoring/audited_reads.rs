@@ -157,8 +157,7 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
         }
         "audit.v1.AuditService/ExportAudit" => {
             let line = "main".to_owned();
-            let all_epochs = true;
-            Recorded(audit::ExportAuditRequest { line, all_epochs }.encode_to_vec())
+            Recorded(audit::ExportAuditRequest { line }.encode_to_vec())
         }
         "audit.v1.AuditService/ExportEvidence" => {
             let message = audit::ExportEvidenceRequest {

@@ -94,7 +94,6 @@ fn without_microseconds(log: &[u8]) -> Vec<u8> {
 async fn write_exports(cluster: &Cluster) {
     for line in ["main", "reads"] {
         let message = ExportAuditRequest {
-            all_epochs: true,
             line: line.to_owned(),
         };
         let mut parts = send(

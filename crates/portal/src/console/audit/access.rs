@@ -97,7 +97,6 @@ pub(in crate::console) async fn download(v: Visit) -> Reply {
         when: (!date.is_empty()).then(|| When::Date(date.to_owned())),
         archives: 0,
         by_person,
-        with_reviews: true,
     };
     let (file, summary) = match v
         .config()
@@ -124,9 +123,9 @@ pub(in crate::console) async fn download(v: Visit) -> Reply {
             ConsoleTexts::get(v.language()).export_too_large,
         ))?,
     };
-    // A node of an earlier release ignores the view.
+    // A node of release 0.6.0 leaves the reviews out.
     let header = file.split(|byte| *byte == b'\r').next().unwrap_or_default();
-    if by_person && !String::from_utf8_lossy(header).contains("leaving_date") {
+    if !String::from_utf8_lossy(header).contains(",last_review,") {
         return Err(Failure::Invalid(l.after_upgrade));
     }
     if !summary.gaps.is_empty() && v.query("incomplete") != "yes" {

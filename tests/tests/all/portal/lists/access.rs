@@ -136,22 +136,17 @@ async fn firm_sees_only_its_own_access_and_its_reviews_stay_off_the_operators_st
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn report_has_rows_of_one_length_and_more_than_twelve_columns_only_on_request() {
+async fn report_has_rows_of_one_length_and_always_the_review_columns() {
     let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.at("2023-06-11 09:00").await;
     let operator = cluster.operators_at(EAST);
     let yesterday = Some(When::Date("2023-06-10".to_owned()));
     for by_person in [false, true] {
-        for (with_reviews, when, columns) in [
-            (false, None, 12),
-            (true, None, 16),
-            (true, yesterday.clone(), 15),
-        ] {
+        for (when, columns) in [(None, 16), (yesterday.clone(), 15)] {
             let request = ExportAccessReportRequest {
                 when,
                 by_person,
-                with_reviews,
                 ..report_of("C00001")
             };
             let call = rpc!(AuditServiceClient::export_access_report);

@@ -40,6 +40,25 @@ impl Serialize for Coverage {
     }
 }
 
+/// Refuses an export from a node of release 0.6.0 that leaves out the epochs before a promotion. That
+/// node sends them only for a field that is now reserved, and names it in the gap.
+pub(super) fn require_all_epochs(coverage: Option<&AuditCoverage>) -> Result<(), Failure> {
+    let mut gaps = coverage.iter().flat_map(|coverage| &coverage.gaps);
+    if gaps.any(|gap| gap.description.ends_with("set all_epochs")) {
+        return Err(from_previous_release(
+            "the epochs before the last promotion",
+        ));
+    }
+    Ok(())
+}
+
+/// The refusal of a file in which a node that is not upgraded yet would leave something out.
+pub(super) fn from_previous_release(missing: &str) -> Failure {
+    let what = format!("this node runs release 0.6.0, and would leave out {missing}");
+    Failure::new(Exit::Refused, what)
+        .next("choose an upgraded node with --node, or use the CLI of release 0.6.0")
+}
+
 /// A gap as JSON.
 pub(super) fn gap_document(gap: &AuditGap) -> Value {
     let kind = match gap.kind() {
@@ -264,5 +283,18 @@ mod tests {
         let mut limited = Coverage::default();
         limited.truncate();
         assert_eq!(outcome(limited), (true, None));
+    }
+
+    #[test]
+    fn export_without_earlier_epochs_is_refused_but_another_gap_is_not() {
+        let check = |description: &str| {
+            let gaps = vec![AuditGap {
+                description: description.to_owned(),
+                ..AuditGap::default()
+            }];
+            require_all_epochs(Some(&AuditCoverage { gaps }))
+        };
+        assert!(check("earlier epochs were not requested: set all_epochs").is_err());
+        assert!(check("records 0 to 9 of main are archived").is_ok());
     }
 }

@@ -366,11 +366,11 @@ async fn read<E>(
 ) -> Result<Result<Option<Coverage>, E>, Failure> {
     let message = ExportAuditRequest {
         line: line.to_owned(),
-        all_epochs: true,
     };
     let mut coverage = None;
     let mut parts = read_response(node.audit().export_audit(node.request(message, None)).await)?;
     while let Some(part) = parts.message().await.map_err(read_failure)? {
+        coverage::require_all_epochs(part.coverage.as_ref())?;
         if let Err(refused) = take(&part.chunk) {
             return Ok(Err(refused));
         }

@@ -11,7 +11,7 @@ use proto::audit::v1::export_access_report_request::When;
 use serde_json::json;
 
 use super::args::{Access, Verify};
-use super::joined;
+use super::{coverage, joined};
 use crate::exit::{Exit, Failure, file_failure};
 use crate::operator::read_response;
 use crate::render::output_file::OutputFile;
@@ -36,12 +36,15 @@ pub(super) async fn run(flags: &Access, output: Output) -> Result<(), Failure> {
         when: date.or(flags.at.map(|at| When::Time(at.resolve()))),
         archives,
         by_person: false,
-        with_reviews: true,
     };
     let (mut file, mut summary) = (OutputFile::create(&flags.file)?, None);
     let request = node.request(message, None);
     let mut parts = read_response(node.audit().export_access_report(request).await)?;
+    let mut is_first = true;
     while let Some(part) = parts.message().await.map_err(read_failure)? {
+        if std::mem::take(&mut is_first) && !access_report::has_reviews(&part.chunk) {
+            return Err(coverage::from_previous_release("the access reviews"));
+        }
         let written = file.write_all(&part.chunk);
         written.map_err(|error| file_failure("write", &flags.file, &error))?;
         summary = part.summary;

@@ -188,7 +188,6 @@ async fn run_directive(
         ["@export-audit", line, file] => {
             let request = ExportAuditRequest {
                 line: line.to_owned(),
-                all_epochs: true,
             };
             let mut client = AuditServiceClient::new(clients.operators(1)[0].channel.clone());
             let mut parts = client.export_audit(request).await.unwrap().into_inner();

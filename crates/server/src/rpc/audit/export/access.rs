@@ -17,7 +17,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::archives::{LOADED, LoadedArchives};
 use crate::convert;
-use crate::convert::access_report::{ExtraColumns, ReportLayout};
+use crate::convert::access_report::ReportLayout;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::request::RpcCall;
@@ -117,13 +117,9 @@ pub(in crate::rpc::audit) async fn export(
     heading.extend(unread.map(|range| ("note", format!("older origins are unknown: {range}"))));
     let layout = ReportLayout {
         by_person: call.body.by_person,
-        extra: match (call.body.with_reviews, at == now) {
-            (false, _) => ExtraColumns::None,
-            (true, false) => ExtraColumns::Review,
-            (true, true) => ExtraColumns::ReviewAndLogin,
-        },
+        has_last_login: at == now,
     };
-    if layout.extra == ExtraColumns::ReviewAndLogin {
+    if layout.has_last_login {
         heading.push(("last-login", LAST_LOGIN_NOTE.to_owned()));
     }
     let mut text = layout.heading(&heading);

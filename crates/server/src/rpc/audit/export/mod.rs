@@ -15,7 +15,7 @@ use domain::{LineId, LineRef};
 use evidence::export as form;
 use futures::{StreamExt, stream};
 use proto::ErrorReason;
-use proto::audit::v1::{self as wire, AuditGap, AuditGapKind};
+use proto::audit::v1::{self as wire, AuditGap};
 
 use super::{
     ROWS_PER_READ, ResponseStream, Source, coverage, operators_only, page, resolve_name,
@@ -184,7 +184,7 @@ impl ExportPlan {
         let name = &call.body.line;
         let source = Source::resolve_name(edge, name)?;
         if source.is_main() {
-            return Self::main_line(edge, call, call.body.all_epochs).await;
+            return Self::main_line(edge, call).await;
         }
         let trail = signed_trail(edge, name)?;
         let mut section = Section::open(edge, trail, Head::default()).await?;
@@ -205,12 +205,9 @@ impl ExportPlan {
         })
     }
 
-    async fn main_line(edge: &Edge, call: &CallHead, all_epochs: bool) -> Result<Self, Refusal> {
+    async fn main_line(edge: &Edge, call: &CallHead) -> Result<Self, Refusal> {
         let history = TrailCatalog::new(edge.node().audit()).main_history().await;
-        let mut history = history.map_err(unavailable)?;
-        if !all_epochs {
-            history.earlier.clear();
-        }
+        let history = history.map_err(unavailable)?;
         let mut sections = VecDeque::new();
         for span in &history.earlier {
             let section = Section::earlier_epoch(edge, span.line.clone(), span.start, span.end);
@@ -225,13 +222,7 @@ impl ExportPlan {
             .sequence
             .min(edge.router().view_main(call).await.records());
         sections.push_back(current);
-        let mut gaps = coverage::main_gaps(edge, &history);
-        if !all_epochs {
-            let is_missing = |gap: &&mut AuditGap| gap.kind() == AuditGapKind::Missing;
-            for gap in gaps.iter_mut().filter(is_missing) {
-                gap.description = "earlier epochs were not requested: set all_epochs".to_owned();
-            }
-        }
+        let gaps = coverage::main_gaps(edge, &history);
         Ok(Self {
             sections,
             start: Some(history.start()),

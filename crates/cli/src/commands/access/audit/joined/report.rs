@@ -12,7 +12,7 @@ use domain::{ParticipantId, UnixMs};
 use evidence::counted;
 use evidence::export::joined::{LinearTrail, MAIN, RowSink, RowSpool, TrailJoiner};
 use proto::audit::v1::LoadArchivesRequest;
-use server::convert::access_report::{ExtraColumns, ReportLayout};
+use server::convert::access_report::ReportLayout;
 use typed_text::identifier;
 
 use super::{UNSIGNED, print_warnings};
@@ -176,7 +176,7 @@ fn write_file(
     let mut file = BufWriter::new(OutputFile::create(path)?);
     let layout = ReportLayout {
         by_person: false,
-        extra: ExtraColumns::Review,
+        has_last_login: false,
     };
     let mut text = layout.heading(heading);
     file.write_all(text.as_bytes()).map_err(failed)?;
