@@ -41,12 +41,10 @@ pub struct Roster {
 }
 
 impl Roster {
-    /// Returns the roster, or `None` below rules version 6: older nodes would not keep it current.
+    /// Returns the roster, or `None` until the cluster is initialised.
     #[must_use]
     pub fn from_state(state: &State, read_key: KeyReader) -> Option<Self> {
-        let centres = state
-            .centres()
-            .filter(|_| state.rules().runs_unattended())?;
+        let centres = state.centres()?;
         let tls_key = |key: &NodeKey| read_key(key.endorsement.as_ref()?.chain.first()?);
         let retired = state.node_keys().filter_map(|old| {
             let successor = centres

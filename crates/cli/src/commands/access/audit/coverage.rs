@@ -55,7 +55,7 @@ pub(super) fn require_all_epochs(coverage: Option<&AuditCoverage>) -> Result<(),
 /// The refusal of a file in which a node that is not upgraded yet would leave something out.
 pub(super) fn from_previous_release(missing: &str) -> Failure {
     let what = format!("this node runs release 0.6.0, and would leave out {missing}");
-    Failure::new(Exit::Refused, what)
+    Failure::pre_check(what)
         .next("choose an upgraded node with --node, or use the CLI of release 0.6.0")
 }
 
