@@ -55,7 +55,7 @@ pub async fn send<M: Clone, T, Fut>(
 where
     Fut: Future<Output = Result<Response<T>, Status>>,
 {
-    let rpc = |channel, request: Request<M>| rpc(channel, with_rules(request));
+    let rpc = move |channel, request: Request<M>| rpc(channel, with_rules(request));
     Ok(pool(endpoints).send(message.clone(), rpc).await?)
 }
 

@@ -296,3 +296,28 @@ fn keep_value<V: Default + PartialEq>(sent: &mut V, stored: &mut V) -> bool {
 fn clear_value<V: Default + PartialEq>(value: &mut V) -> bool {
     std::mem::take(value) != V::default()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::topology::witness::{Change, WitnessKey, WitnessMode};
+
+    #[test]
+    fn witness_settings_replace_a_record_but_its_removal_does_not() {
+        let replaces = |change| {
+            replaces_record(&Command::Witness(Box::new(witness::Command::Change {
+                change,
+                reason: String::new(),
+                is_fenced: false,
+            })))
+        };
+        assert!(replaces(Change::Set(witness::Settings {
+            key: WitnessKey([1; 32]),
+            address: "witness:7450".to_owned(),
+            mode: WitnessMode::Manual,
+            unattended: false,
+            protects_drills: false,
+        })));
+        assert!(!replaces(Change::Remove(None)));
+    }
+}

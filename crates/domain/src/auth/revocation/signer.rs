@@ -46,12 +46,6 @@ impl Signer {
         self.name == authority.name && anchors.any(|anchor| self.anchors.contains(anchor))
     }
 
-    /// Whether the key signs lists only, and has issued no certificate.
-    pub(super) fn is_for_lists_only(&self) -> bool {
-        let own = self.chain.first().and_then(|own| own.coverage.as_ref());
-        own.is_some_and(|coverage| !coverage.is_authority)
-    }
-
     /// Adds the trust anchors of the same key's previous list, if they fit. A change of anchors then
     /// never separates a list from cards that it revoked.
     pub(super) fn inherit_anchors(&mut self, previous: &Self) {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use domain::topology::protection::Command::{Degrade, Recover};
-use domain::topology::witness::{self, Command, Operation, RecordUse, Refusal, Replication, Step};
+use domain::topology::witness::{self, Command, RecordUse, Replication, Step};
 use tokio::time::Instant;
 
 use super::{POLL_EVERY, has_quorum};
