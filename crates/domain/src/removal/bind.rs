@@ -19,7 +19,7 @@ use crate::state::State;
 
 /// Whether this line has nothing left of the access that the item removed.
 #[must_use]
-pub fn is_gone(state: &State, item: &MustRepeat) -> bool {
+pub(super) fn is_gone(state: &State, item: &MustRepeat) -> bool {
     let bound = bind(state, item);
     !bound.iter().any(|one| is_present(state, &item.of, one))
 }

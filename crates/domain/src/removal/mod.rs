@@ -36,7 +36,6 @@ use serde::{Deserialize, Serialize};
 pub(crate) use answer::apply;
 pub use answer::{BATCH_MAX, Command, Selection, Waiver, repeat_refusal, waiver_takes_two};
 pub use application_rule::ApplicationRule;
-pub use bind::is_gone;
 pub(crate) use bind::{named, stricter};
 pub use collect::{ItemCollector, item_of, record_commands};
 pub use item::{AccessTarget, Hold, MustRepeat, Reply};
