@@ -1,6 +1,5 @@
 //! Imported password hashes: which are accepted, and how the first login rehashes them.
 
-use domain::access::policy::Policy;
 use domain::auth::portal::LandingOption;
 use domain::directory::account::Account;
 use domain::primitives::id::AccountId;

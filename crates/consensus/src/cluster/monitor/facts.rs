@@ -29,7 +29,7 @@ pub struct DiskSpace {
 pub struct CertificateExpiry {
     /// The certificate's purpose: `node`, or `anchor/` followed by the trust anchor's name.
     pub name: String,
-    /// The start of its validity; 0 if the node does not report it.
+    /// The start of its validity.
     pub not_before: UnixMs,
     /// The expiry time.
     pub not_after: UnixMs,

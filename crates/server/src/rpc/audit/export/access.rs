@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::audit::Selector;
-use domain::apply::rules::Rules;
 use domain::audit::access::{AccessReplay, AccessReport};
 use domain::audit::retention::Retention;
 use domain::schedule::calendar::{Day, Zone};
@@ -18,7 +17,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::archives::{LOADED, LoadedArchives};
 use crate::convert;
-use crate::convert::access_report::{ExtraColumns, ReportLayout};
+use crate::convert::access_report::ReportLayout;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::request::RpcCall;
@@ -57,10 +56,6 @@ pub(in crate::rpc::audit) async fn export(
     let view = edge.router().view_main(&call).await;
     let (state, header) = (&view.state, view.state.header());
     let now = edge.now(state).max(edge.now(&serving)).max(header.clock);
-    state
-        .rules()
-        .require(Rules::records_access)
-        .map_err(|why| Refusal::rejected(why, now))?;
     if let Some(firm) = firm.as_ref().filter(|id| state.participant(id).is_none()) {
         return Err(Refusal::NotFound {
             what: format!("participant {firm}"),
@@ -122,13 +117,9 @@ pub(in crate::rpc::audit) async fn export(
     heading.extend(unread.map(|range| ("note", format!("older origins are unknown: {range}"))));
     let layout = ReportLayout {
         by_person: call.body.by_person,
-        extra: match (call.body.with_reviews, at == now) {
-            (false, _) => ExtraColumns::None,
-            (true, false) => ExtraColumns::Review,
-            (true, true) => ExtraColumns::ReviewAndLogin,
-        },
+        has_last_login: at == now,
     };
-    if layout.extra == ExtraColumns::ReviewAndLogin {
+    if layout.has_last_login {
         heading.push(("last-login", LAST_LOGIN_NOTE.to_owned()));
     }
     let mut text = layout.heading(&heading);
