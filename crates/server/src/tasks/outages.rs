@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use consensus::Proposal;
+use domain::apply::rules;
 use domain::apply::outcome;
 use domain::audit::outage::{Outage, OutageReason};
 use domain::auth::used_steps;
@@ -118,7 +119,7 @@ async fn check(edge: &Edge) -> Check {
     let confirmed = read
         .ok()
         .and_then(Result::ok)
-        .filter(|_| !node.is_disk_hung());
+        .filter(|state| !node.is_disk_hung() && !rules::is_below_floor(state));
     if let Some(state) = &confirmed
         && let now = edge.now(state)
         && state.open_session(now).is_ok()

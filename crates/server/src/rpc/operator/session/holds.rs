@@ -241,7 +241,7 @@ pub(super) async fn repeat_for_rollover(
     let (main, mut items) = (edge.node().main(), chosen(evidence, replies));
     repeat_by_commands(edge, call, evidence, &items).await?;
     items.retain(|item| item.of != AccessTarget::Cards);
-    if items.is_empty() || !main.state().rules().holds_removals() {
+    if items.is_empty() {
         return Ok(());
     }
     let numbers = items.iter().map(|item| item.sequence).collect();
