@@ -210,7 +210,7 @@ pub enum Facts {
         /// Its stable name, such as `password-changed`.
         subject: String,
     },
-    /// A code or token of a client was issued, refused or revoked.
+    /// A code or token of a client was issued, refused or revoked, or its confirmation was turned on.
     Client {
         /// The client.
         id: ApplicationId,

@@ -333,6 +333,8 @@ pub enum Kind {
     MachineKeyExpiring,
     /// A machine got an access token.
     MachineTokenIssued,
+    /// The raise to rules version 9 made people confirm their logins to a native client.
+    ConfirmationTurnedOn,
 }
 
 impl fmt::Display for Kind {
@@ -493,6 +495,7 @@ impl Kind {
             | Self::ApplicationRegistered
             | Self::ClientRetired
             | Self::SecretOverlapEnded
+            | Self::ConfirmationTurnedOn
             | Self::ClientAdmitted
             | Self::SigningKeyAdded
             | Self::ClientAuthorized

@@ -205,6 +205,7 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::ApplicationRegistered,
     Kind::ClientRetired,
     Kind::SecretOverlapEnded,
+    Kind::ConfirmationTurnedOn,
     Kind::ClientAdmitted,
     Kind::SigningKeyAdded,
     Kind::ClientAuthorized,

@@ -81,10 +81,19 @@ impl TrailReplay {
         let targets = accounts.keys().cloned().map(AccessTarget::Account);
         let targets = targets.chain([AccessTarget::Participant(firm.id.clone())]);
         let held = targets.flat_map(|of| hold::on(&backup, &of));
+        let mut held: Vec<_> = held
+            .map(|(item, one)| (item.change.clone(), vec![one.clone()]))
+            .collect();
+        // The raise of the rules held nothing for an account that was deleted by then.
+        if live.rules().holds_skipped_repeats() {
+            let skipped = removal::legacy::skipped_repeats(&backup).map(|(_, item)| item);
+            let own = skipped.filter(
+                |item| matches!(&item.of, AccessTarget::Account(id) if accounts.contains_key(id)),
+            );
+            held.extend(own.map(|item| (item.clone(), removal::covered(&backup, item))));
+        }
         Ok(Self {
-            held: held
-                .map(|(item, one)| (item.change.clone(), vec![one.clone()]))
-                .collect(),
+            held,
             firm: (
                 firm.status.clone(),
                 terms.unwrap_or_else(|| ParticipantTerms::new(firm.id.clone())),

@@ -79,9 +79,14 @@ pub(crate) fn named(item: &MustRepeat) -> Vec<Removal> {
     all
 }
 
-fn counterparts(state: &State, item: &MustRepeat, removal: Removal) -> Option<Vec<Removal>> {
+/// Whether a credential that was set at this time existed when the item's change was made.
+pub(super) fn is_older(state: &State, item: &MustRepeat, set_at: UnixMs) -> bool {
     // A time ahead of the clock dates from before a clock repair.
-    let is_older = |own: UnixMs| own <= item.at || own > state.header.clock;
+    set_at <= item.at || set_at > state.header.clock
+}
+
+fn counterparts(state: &State, item: &MustRepeat, removal: Removal) -> Option<Vec<Removal>> {
+    let is_older = |own| is_older(state, item, own);
     let covered = |own, named| (is_older(own) || Some(own) == named).then_some(own);
     let account = account(state, &item.of);
     let otp = account.and_then(|account| account.otp.as_deref());
@@ -299,7 +304,7 @@ pub(super) fn account<'a>(state: &'a State, of: &AccessTarget) -> Option<&'a Acc
     state.account(id).filter(|one| !state.is_deleted(one))
 }
 
-fn codes<'a>(state: &State, account: &'a Account) -> Option<&'a RecoveryCodes> {
+pub(super) fn codes<'a>(state: &State, account: &'a Account) -> Option<&'a RecoveryCodes> {
     let codes = account.otp.as_ref()?.inventory.recovery.as_ref();
     codes.filter(|codes| !codes.is_void(state))
 }

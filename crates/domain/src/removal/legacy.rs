@@ -1,11 +1,14 @@
 //! Reads removals from before rules version 6, whose audit records and items name only a kind.
 
+use std::collections::BTreeMap;
+
 use super::ledger::{self, Cause, Gap};
 use super::{AccessTarget, MustRepeat, Removal, RemovedAccess, Reply, bind};
 use crate::audit::{Event, Facts, Kind, RepeatReason, Row, sentence};
 use crate::auth::factor::Method;
 use crate::auth::migration::Switch;
 use crate::primitives::id::SessionId;
+use crate::primitives::time::UnixMs;
 use crate::state::State;
 use crate::topology::promotion::Loss;
 
@@ -119,33 +122,70 @@ pub fn removals(item: &MustRepeat) -> Vec<Removal> {
     }]
 }
 
-/// Iterates over the items that an earlier release recorded as repeated, although the account can
-/// still use what they removed, or could after a resume.
-pub fn skipped_repeats(state: &State) -> impl Iterator<Item = (&SessionId, &MustRepeat)> {
+/// Iterates over the items that a rollover before rules version 6 recorded as repeated, although the
+/// account still has the credential. Those rules let a suspension stand for any removal.
+pub(crate) fn skipped_repeats(state: &State) -> impl Iterator<Item = (&SessionId, &MustRepeat)> {
     let records = state.plans().filter(|plan| plan.shadow.is_none());
     let records = records.filter_map(|plan| Some((&plan.session.id, plan.final_record.as_ref()?)));
     records.flat_map(move |(id, record)| {
         let items = record.evidence.iter().flat_map(|all| &all.must_repeat);
         let skipped = items.filter(move |item| {
-            // A suspension, a role or a method may have been granted again since.
-            let may_be_granted = |one: &Removal| {
-                matches!(
-                    one,
-                    Removal::Suspension | Removal::Role(_) | Removal::Method(..)
-                ) || (matches!(one, Removal::Card(_)) && has_newer_card(state, item))
-            };
-            record.replies.get(&item.sequence) == Some(&Reply::Repeated)
-                && matches!(item.of, AccessTarget::Account(_))
-                && ledger::item(state, id, item.sequence).is_none()
-                && !bind::bind(state, item).iter().all(may_be_granted)
+            item.removals.is_empty()
+                && record.replies.get(&item.sequence) == Some(&Reply::Repeated)
+                && ledger::find(state, id, item).is_none()
+                && keeps_credential(state, item)
         });
         skipped.map(move |item| (id, item))
     })
 }
 
-fn has_newer_card(state: &State, item: &MustRepeat) -> bool {
-    let card = bind::account(state, &item.of).and_then(|account| account.card.as_ref());
-    card.is_some_and(|card| card.password.set_at > item.at)
+/// Whether the item's account can use a credential that the item removed, or could after a resume.
+fn keeps_credential(state: &State, item: &MustRepeat) -> bool {
+    let Some(account) = bind::account(state, &item.of) else {
+        return false;
+    };
+    let is_older = |at: UnixMs| bind::is_older(state, item, at);
+    // One reset after the other replaces both factors, and keeps the time of the first set-up.
+    let has_factor = account.otp.as_deref().is_some_and(|otp| {
+        let password = account.password(Method::Otp).map(|one| one.set_at);
+        let authenticators = otp.authenticators().map(|(label, _)| label.created_at);
+        let codes = bind::codes(state, account).map(|codes| codes.created_at);
+        authenticators.chain(password).chain(codes).any(is_older)
+    });
+    let has_card = (account.card.iter()).any(|card| is_older(card.password.set_at));
+    let has_address = account.email.iter().any(|email| is_older(email.since));
+    bind::bind(state, item).iter().any(|removal| {
+        if matches!(removal, Removal::TwoFactor(_)) {
+            has_factor
+        } else if matches!(removal, Removal::Card(_)) {
+            has_card
+        } else if *removal == Removal::Deletion {
+            // Otherwise the user id may be somebody else's by now.
+            has_factor || has_card || has_address
+        } else {
+            // Two people may have granted these again since.
+            !matches!(
+                removal,
+                Removal::Suspension | Removal::Role(_) | Removal::Method(..)
+            )
+        }
+    })
+}
+
+/// Puts the skipped repeats on hold as items of their sessions, when a line reaches version 9.
+/// Returns the audit events that list them.
+pub(crate) fn hold_skipped_repeats(state: &mut State) -> Vec<Event> {
+    let mut sessions: BTreeMap<SessionId, Vec<MustRepeat>> = BTreeMap::new();
+    for (id, item) in skipped_repeats(state) {
+        sessions.entry(id.clone()).or_default().push(item.clone());
+    }
+    let mut events = Vec::new();
+    for (id, items) in sessions {
+        ledger::open_branch(state, &id, None);
+        events.extend(ledger::record(state, &id, &items));
+        super::branch::update_record(state, &id);
+    }
+    events
 }
 
 /// Moves the holds and gaps of earlier rules into the ledger, when a line reaches version 6.

@@ -15,7 +15,7 @@ use crate::access::approval::{self, Act};
 use crate::access::registration::{Retired, check_line_retires, validate_reason};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Facts, Kind};
 use crate::auth::factor::Method;
 use crate::auth::portal::Portal;
 use crate::directory::account::{Account, By, TITLE_BYTES_MAX, review};
@@ -23,6 +23,8 @@ use crate::primitives::digest::Digest;
 use crate::primitives::id::{ApplicationId, OperatorId, ParticipantId, RoleName};
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
+use crate::removal::ledger::Baseline;
+use crate::removal::{AccessTarget, ApplicationRule, Removal};
 use crate::schedule::session;
 use crate::state::State;
 use crate::topology::cluster::may_set;
@@ -405,6 +407,35 @@ pub(crate) fn put_settings(state: &mut State, settings: Settings) {
         ..known
     });
     enforce(state, &settings);
+}
+
+/// Turns the confirmation on for every native client, when a line reaches rules version 9. The state
+/// does not show whether a client is older than the setting, or operators turned it off.
+pub(crate) fn confirm_native_clients(state: &mut State) -> Vec<Event> {
+    let rule = Removal::Application(ApplicationRule::RequireConfirmation);
+    let live = state.sso.applications().filter(|one| one.retired.is_none());
+    let mut events = Vec::new();
+    for mut known in live.cloned().collect::<Vec<_>>() {
+        let id = known.settings.id.clone();
+        // A waiver returns to the settings from before a hold, which may be the only native ones.
+        let of = AccessTarget::Application(id.clone());
+        let baseline = state.hold(&of).and_then(|hold| hold.baseline.as_ref());
+        let was_unconfirmed = matches!(baseline, Some(Baseline::Application(settings))
+            if settings.client.iter().any(Client::lacks_confirmation));
+        if !known.lacks_confirmation() && !was_unconfirmed {
+            continue;
+        }
+        state.holds.change(&of, |hold| {
+            hold.baseline.iter_mut().for_each(|all| all.tighten(&rule));
+        });
+        if let Some(client) = &mut known.settings.client {
+            client.options.confirms_logins = true;
+        }
+        state.sso.applications.set(known);
+        let event = Event::new(Kind::ConfirmationTurnedOn).detail(id.as_str());
+        events.push(event.facts(Facts::Client { id }));
+    }
+    events
 }
 
 /// Changes the application, and ends its logins if the client no longer works. Returns their number.

@@ -547,6 +547,8 @@ pub(super) fn set_rules(state: &mut State, to: u32) -> Vec<Event> {
     let had_ledger = state.rules().holds_removals();
     let had_facts = state.rules().keeps_lasting_removals();
     let had_usage = state.rules().suspends_unused_accounts();
+    let had_skipped_repeats = !state.rules().holds_skipped_repeats();
+    let had_older_clients = !state.rules().confirms_older_native_clients();
     state.header.rules_version = state.header.rules_version.max(to);
     let mut events = Vec::new();
     if !had_ledger && state.rules().holds_removals() {
@@ -557,6 +559,12 @@ pub(super) fn set_rules(state: &mut State, to: u32) -> Vec<Event> {
     }
     if !had_facts && state.rules().keeps_lasting_removals() {
         events.extend(crate::removal::lasting::upgrade(state));
+    }
+    if had_skipped_repeats && state.rules().holds_skipped_repeats() {
+        events.extend(crate::removal::legacy::hold_skipped_repeats(state));
+    }
+    if had_older_clients && state.rules().confirms_older_native_clients() {
+        events.extend(crate::sso::application::confirm_native_clients(state));
     }
     events
 }

@@ -149,9 +149,6 @@ catalogue! {
     /// Removals of access may be missing, because their records are.
     RemovalGap = "REMOVAL_GAP", "removal-gap",
         "docs/rules/removed-access.md#gaps";
-    /// An earlier release did not repeat some removals of access.
-    ResetsSkipped = "RESETS_SKIPPED", "skipped-resets",
-        "docs/runbooks/upgrade.md#records-from-030";
     /// An approved recovery from a backup has not finished.
     RecoveryUnfinished = "RECOVERY_UNFINISHED", "status",
         "docs/runbooks/recover.md#what-can-go-wrong";

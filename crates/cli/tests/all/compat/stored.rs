@@ -12,7 +12,6 @@ use consensus::runtime::clock::OffsetClock;
 use domain::access::policy::Policy;
 use domain::schedule::calendar::Timetable;
 use domain::{Digests, LogId, NodeId, UnixMs};
-use proto::health::Code;
 use serde::{Deserialize, Serialize};
 use server::node::{Environment, Node};
 use tests::cluster::{EAST, balancer, until};
@@ -22,8 +21,6 @@ use super::{
     certificates, entries, file_name, older_clients, read, releases, releases_with, serde_names,
 };
 use crate::cluster::{TIDEMARK, free_ports};
-use crate::failover::loss::harness::change;
-use crate::findings::reader::READER;
 
 /// The nodes of the recorded cluster: one in each centre.
 pub(super) const NODES: [u64; 2] = [1, 2];
@@ -103,14 +100,6 @@ fn released_passkeys_clients_witness_and_wrapped_keys_keep_working() {
         let (mut runner, manifest) = unpack(&release, "stolen");
         let nodes = reopen(&runner, &manifest);
         runner.run(&release.join("stolen-reopen.txt"));
-        // This release's rollover skipped the reset of a suspended account.
-        if file_name(&release) == "0.3.0" {
-            let skipped = READER
-                .sees_with(&runner.cluster, Code::ResetsSkipped, "C00001U1")
-                .advises("physical", "report each account as stolen");
-            change(&runner.cluster, "account stolen C00001U1");
-            skipped.goes(&runner.cluster);
-        }
         for node in nodes.into_values() {
             runner.people.runtime.block_on(node.stop());
         }

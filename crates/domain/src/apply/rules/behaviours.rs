@@ -3,7 +3,7 @@
 //! Code asks for a behaviour by its name, as in `state.rules().holds_removals()`, and never compares
 //! version numbers. A released row must not move, because old entries replay under it.
 
-use super::{V1, V2, V3, V4, V5, V6, V7, V8};
+use super::{V1, V2, V3, V4, V5, V6, V7, V8, V9};
 use crate::apply::outcome::Rejection;
 use crate::state::RULES_VERSION;
 
@@ -267,6 +267,12 @@ behaviours! {
         has_machines,
         /// Restore drills have a record and a canary, and their grant may last a year.
         has_restore_drills,
+    }
+    V9 {
+        /// The credentials that a rollover before version 6 failed to remove are on hold.
+        holds_skipped_repeats,
+        /// A native client confirms its logins, unless operators have turned that off under these rules.
+        confirms_older_native_clients,
     }
 }
 

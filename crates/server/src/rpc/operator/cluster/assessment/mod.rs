@@ -128,13 +128,8 @@ pub(super) fn judge(survey: &Survey<'_>, rollover: Option<&RolloverStatus>) -> J
     }
     let text = |finding: &Finding| state.calendar().zone.localise(&finding.reason());
     let removal_check = |finding: &Finding| {
-        let names = [
-            (Code::RemovalGap, "GAP"),
-            (Code::ResetsSkipped, "SKIPPED_RESETS"),
-        ];
-        let (_, name) = names.into_iter().find(|(code, _)| *code == finding.code)?;
-        Some(RemovalCheck {
-            check: name.to_owned(),
+        (finding.code == Code::RemovalGap).then(|| RemovalCheck {
+            check: "GAP".to_owned(),
             verdict: finding.message(state).doctor_verdict().into(),
             text: text(finding),
         })

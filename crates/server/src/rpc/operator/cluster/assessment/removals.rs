@@ -1,12 +1,12 @@
 //! Checks for holds, and for removals of access that may be missing (I13).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use domain::access::keys::Stage;
 use domain::access::registration::OPERATORS_MIN;
 use domain::audit::retention::Retention;
 use domain::removal::ledger::{self, Cause, DroppedHistory, Item};
-use domain::removal::{AccessTarget, Hold, key, legacy, mirror, node};
+use domain::removal::{AccessTarget, Hold, key, mirror, node};
 use domain::topology::protection::Mode;
 use domain::{SessionId, State};
 use proto::health::Code;
@@ -17,8 +17,6 @@ use super::survey::Survey;
 
 /// With more holds than this, the status gives only their numbers.
 const HOLDS_MAX: usize = 10;
-/// Maximum number of accounts that one check names.
-const NAMED_MAX: usize = 1_000;
 
 const MAY_WORK: &str = "removed access may be usable";
 
@@ -38,7 +36,6 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
         .all
         .extend(ledger::histories(state).filter_map(|one| gap(state, one)));
     findings.all.extend(branch_gap(survey));
-    findings.all.extend(skipped_resets(state));
 }
 
 fn held(observed: String, step: Step) -> Finding {
@@ -310,28 +307,10 @@ fn branch_gap(survey: &Survey<'_>) -> Option<Finding> {
     )
 }
 
-fn skipped_resets(state: &State) -> Option<Finding> {
-    let skipped = legacy::skipped_repeats(state)
-        .map(|(id, item)| format!("{} ({id}: {})", item.of, item.describe()));
-    let skipped: BTreeSet<_> = skipped.collect();
-    let count = Some(skipped.len()).filter(|count| *count > 0)?;
-    let named: Vec<_> = skipped.into_iter().take(NAMED_MAX).collect();
-    let observed = format!(
-        "an earlier release recorded {count} removals as repeated, but the accounts still have what \
-         was removed: {}",
-        named.join(", ")
-    );
-    let step = Step::physical("make each change again, or report each account as stolen");
-    let finding = Finding::upkeep(Code::ResetsSkipped, Impact::Attention, observed);
-    Some(
-        finding
-            .effect("some removed credentials still work")
-            .step(step),
-    )
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
