@@ -203,7 +203,7 @@ pub(crate) fn reset(
         }
     };
     account.revoke_otp();
-    let mut event = Event::for_account(kind, &account).detail("canary reset");
+    let mut event = Event::for_account(kind, &account).because("canary reset");
     event.facts = (kind == Kind::OtpRevoked).then_some(Facts::Revocation { is_repeat: false });
     state.short_lived.tokens.end_for_account(id);
     state.put_account(account);

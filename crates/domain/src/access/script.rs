@@ -334,7 +334,9 @@ fn grant(state: &mut State, context: &Context<'_>, terms: &Terms, reason: &str) 
         "{} for {}, grant {id}: {reason}",
         terms.script, terms.session
     );
-    let event = Event::new(Kind::ScriptGrantApproved).detail(detail.clone());
+    let event = Event::new(Kind::ScriptGrantApproved)
+        .detail(detail.clone())
+        .reason(reason);
     let validated = may_set(state, context)
         .and_then(|()| validate_reason(reason))
         .and_then(|()| validate_terms(state, context, terms));
@@ -365,6 +367,7 @@ fn grant(state: &mut State, context: &Context<'_>, terms: &Terms, reason: &str) 
         }
         let done = Event::new(Kind::ScriptGranted)
             .detail(detail)
+            .reason(reason)
             .approved(counted.act);
         effect.events.push(done);
     }
@@ -423,7 +426,9 @@ fn check_plan(state: &State, terms: &Terms) -> Result<(), Rejection> {
 
 /// Withdraws a grant. A paused main line and a branch accept this too: it only removes access.
 fn withdraw(state: &mut State, context: &Context<'_>, id: &Digest, reason: &str) -> Effect {
-    let event = Event::new(Kind::ScriptGrantWithdrawn).detail(format!("grant {id}: {reason}"));
+    let event = Event::new(Kind::ScriptGrantWithdrawn)
+        .detail(format!("grant {id}: {reason}"))
+        .reason(reason);
     let validated = session::operator(context).and_then(|operator| {
         check_line_retires(state)?;
         validate_reason(reason)?;

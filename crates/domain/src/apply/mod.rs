@@ -420,6 +420,7 @@ fn record(
     let done = verdict == Verdict::Done;
     let has_facts = state.rules().records_facts();
     let has_all_facts = state.rules().records_all_facts();
+    let has_reasons = state.rules().records_reasons();
     // Only a front end sees the person. Any other caller could name an address of its choice.
     let address = envelope
         .address
@@ -479,6 +480,13 @@ fn record(
             address,
             attempt: has_attempt.then(|| Box::new(attempt)),
             removed: event.removed.map(Box::new),
+            rules: has_reasons.then_some(state.header.rules_version),
+            reason: event.reason.filter(|_| has_reasons),
+            ordered_by: if has_reasons {
+                event.ordered_by
+            } else {
+                Vec::new()
+            },
         };
         let stored = row.encode();
         state.header.audit = stored.head;

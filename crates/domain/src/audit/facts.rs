@@ -259,6 +259,9 @@ pub struct NodeChange {
     pub added: Vec<NodeId>,
     /// The former members.
     pub removed: Vec<NodeId>,
+    /// The change for people, with the addresses and without the reason. Written from rules version 9 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
 }
 
 /// A [`Disruption`], in its released encoding, and the session step that caused it.

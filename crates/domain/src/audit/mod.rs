@@ -142,6 +142,8 @@ pub(crate) struct Event {
     pub(crate) facts: Option<Facts>,
     pub(crate) attempt: Attempt,
     pub(crate) removed: Option<RemovedAccess>,
+    pub(crate) reason: Option<String>,
+    pub(crate) ordered_by: Vec<String>,
 }
 
 impl Event {
@@ -161,6 +163,8 @@ impl Event {
             facts: None,
             attempt: Attempt::default(),
             removed: None,
+            reason: None,
+            ordered_by: Vec::new(),
         }
     }
 
@@ -236,6 +240,18 @@ impl Event {
         self.detail = Some(detail.into());
         self
     }
+
+    /// Sets the reason for programs. People read it in `detail`.
+    pub(crate) fn reason(mut self, reason: impl Into<String>) -> Self {
+        self.reason = Some(reason.into()).filter(|reason| !reason.is_empty());
+        self
+    }
+
+    /// Sets a reason that is the whole detail too.
+    pub(crate) fn because(self, reason: impl Into<String>) -> Self {
+        let reason = reason.into();
+        self.reason(&reason).detail(reason)
+    }
 }
 
 /// Identifies the approved operation that an audit record reports as executed.
@@ -281,7 +297,7 @@ pub struct Row {
     pub method: Option<Method>,
     /// Set if the change removed access. Before rules version 6, it is set only on a branch.
     pub repeat: Option<RepeatReason>,
-    /// Further details, for people. Only [`sentence`] may parse them.
+    /// Further details, for people. Only [`sentence`] may parse them, in a record without `rules`.
     pub detail: Option<String>,
     /// The operator's signed approval, if the command had one and succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -305,7 +321,21 @@ pub struct Row {
     /// Exactly what the command removed. Written from rules version 6 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed: Option<Box<RemovedAccess>>,
+    /// The rules version, from 9 on. Such a record has in typed fields all that programs read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rules: Option<u32>,
+    /// The reason, as stored. It is written from rules version 9 on, so use [`Row::read_reason`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The callers in whose name a node wrote the record. It is written from rules version 9 on, so
+    /// use [`Row::read_callers`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ordered_by: Vec<String>,
 }
+
+/// An audit record from before rules version 9. [`sentence`] parses no other.
+#[derive(Clone, Copy)]
+pub(crate) struct OlderRow<'a>(&'a Row);
 
 /// An audit record's stored form.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -382,10 +412,50 @@ impl Row {
     /// Returns the record's facts. What its rules version did not store comes from its sentence.
     #[must_use]
     pub fn read_facts(&self) -> Option<Facts> {
-        match self.facts.as_deref() {
-            Some(stored) => Some(sentence::complete(stored.clone(), self)),
-            None => sentence::facts(self),
+        match (self.facts.as_deref(), self.older()) {
+            (stored, None) => stored.cloned(),
+            (Some(stored), Some(older)) => Some(sentence::complete(stored.clone(), older)),
+            (None, Some(older)) => sentence::facts(older),
         }
+    }
+
+    /// Returns the reason that was given for the change or the operation.
+    #[must_use]
+    pub fn read_reason(&self) -> Option<&str> {
+        self.older()
+            .map_or(self.reason.as_deref(), sentence::reason)
+    }
+
+    /// Returns the reason that was given with an approval of the operation `act`. For an older
+    /// record, it starts with a description of the operation.
+    #[must_use]
+    pub fn read_approval_reason(&self, act: &str) -> Option<&str> {
+        let parse = |older| sentence::approval_text(older, act);
+        self.older().map_or(self.reason.as_deref(), parse)
+    }
+
+    /// Returns the callers that ordered the operation. A node writes the record of a promotion, and
+    /// of a session that was opened without the primary, in their name.
+    #[must_use]
+    pub fn read_callers(&self) -> Vec<String> {
+        match self.older().and_then(sentence::callers) {
+            Some(callers) => callers,
+            None if self.ordered_by.is_empty() => vec![self.by.clone()],
+            None => self.ordered_by.clone(),
+        }
+    }
+
+    /// Describes the change of a `NodesChanged` record, without the operators' reason.
+    #[must_use]
+    pub fn node_change_text(&self) -> String {
+        let stored = || self.read_facts()?.into_node_change()?.description;
+        let parsed = self.older().map(sentence::node_change_text);
+        parsed.or_else(stored).unwrap_or_default()
+    }
+
+    /// Returns the record if it is from before rules version 9, so that its sentence may be parsed.
+    pub(crate) fn older(&self) -> Option<OlderRow<'_>> {
+        self.rules.is_none().then_some(OlderRow(self))
     }
 
     /// Returns the session that the record approves, opens, ends or reports on.

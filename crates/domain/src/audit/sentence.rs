@@ -1,12 +1,10 @@
 //! The only module that parses the English `detail` of an audit record.
 //!
-//! A record from before rules version 8 has some of its facts only in that sentence. The sentence
-//! is hashed, so it never changes, and neither may what is read from it. Programs call
-//! [`Row::read_facts`], which comes here only for what a record lacks. Never add a sentence for a
-//! program to read: add a variant to [`Facts`].
-//!
-//! The public functions cut out text that is shown to people, or read data that only earlier
-//! releases wrote.
+//! A record from before rules version 8 has some of its facts only in that sentence, and one from
+//! before version 9 its reason and its callers. The sentence is hashed, so it never changes, and
+//! neither may what is read from it. Programs call [`Row::read_facts`] and the methods beside it,
+//! which come here only for such a record. Never add a sentence for a program to read: add a variant
+//! to [`Facts`].
 
 use std::fmt;
 
@@ -14,7 +12,7 @@ use serde::Deserialize;
 use serde::de::value::{Error, StrDeserializer};
 
 use super::help_desk::Cause;
-use super::{Facts, Kind, NodeChange, RepeatReason, Row, SessionStep, Verdict};
+use super::{Facts, Kind, NodeChange, OlderRow, RepeatReason, Row, SessionStep, Verdict};
 use crate::primitives::digest::Digest;
 use crate::primitives::id::NodeId;
 use crate::removal::{AccessTarget, REPEATED};
@@ -81,9 +79,13 @@ pub fn quote(row: &Row) -> impl fmt::Display {
     text(row)
 }
 
+/// Returns the reason that was given.
+pub(super) fn reason(OlderRow(row): OlderRow<'_>) -> Option<&str> {
+    change_reason(row).or_else(|| operation_reason(row))
+}
+
 /// Returns the reason that a person gave for an event about a participant or its accounts.
-#[must_use]
-pub fn reason(row: &Row) -> Option<&str> {
+fn change_reason(row: &Row) -> Option<&str> {
     row.participant.as_ref()?;
     let text = row.detail.as_deref()?;
     // A method that a change request switched on has only the request's reason, and no `method`.
@@ -100,12 +102,11 @@ pub fn reason(row: &Row) -> Option<&str> {
 
 /// Returns the reason that operators gave for a promotion, a switchover or another operation on the
 /// cluster.
-#[must_use]
 #[allow(
     clippy::wildcard_enum_match_arm,
     reason = "other operations have no reason"
 )]
-pub fn operation_reason(row: &Row) -> Option<&str> {
+fn operation_reason(row: &Row) -> Option<&str> {
     let text = row.detail.as_deref()?;
     let after = |mark: &str| Some(text.split_once(mark)?.1.split_once(": ")?.1);
     let reason = match row.kind {
@@ -126,10 +127,8 @@ pub fn operation_reason(row: &Row) -> Option<&str> {
     Some(reason)
 }
 
-/// Returns the callers that ordered an operation on the cluster. A node writes the record of a
-/// promotion, and of a session that was opened without the primary, in their name.
-#[must_use]
-pub fn operation_callers(row: &Row) -> Vec<String> {
+/// Returns the callers in whose name a node wrote the record, if it is of such a kind.
+pub(super) fn callers(OlderRow(row): OlderRow<'_>) -> Option<Vec<String>> {
     let names = |mark| {
         between(text(row), mark, ": ")
             .unwrap_or_default()
@@ -137,12 +136,12 @@ pub fn operation_callers(row: &Row) -> Vec<String> {
     };
     if row.kind == Kind::Promoted {
         let signers = names("; signed by ").filter(|name| !name.is_empty());
-        signers.map(|name| format!("operator/{name}")).collect()
+        Some(signers.map(|name| format!("operator/{name}")).collect())
     } else if row.kind == Kind::SessionAdopted {
         let callers = names("; ordered by ").filter(|name| !name.is_empty());
-        callers.map(str::to_owned).collect()
+        Some(callers.map(str::to_owned).collect())
     } else {
-        vec![row.by.clone()]
+        None
     }
 }
 
@@ -151,15 +150,13 @@ fn before_last<'a>(text: &'a str, mark: &str) -> &'a str {
 }
 
 /// Returns the sentence of an approval of the operation `act`, without that name at its start.
-#[must_use]
-pub fn approval_text<'a>(row: &'a Row, act: &str) -> Option<&'a str> {
+pub(super) fn approval_text<'a>(OlderRow(row): OlderRow<'a>, act: &str) -> Option<&'a str> {
     let text = row.detail.as_deref()?;
     Some(text.strip_prefix(&format!("{act}: ")).unwrap_or(text))
 }
 
 /// Returns the sentence of a `NodesChanged` record without the operators' reason.
-#[must_use]
-pub fn node_change_text(row: &Row) -> String {
+pub(super) fn node_change_text(OlderRow(row): OlderRow<'_>) -> String {
     let (centre, change) = centre_and_change(text(row)).unwrap_or_default();
     format!("{centre}: {change}")
 }
@@ -176,7 +173,10 @@ pub fn says_not_tested(detail: &str) -> bool {
     clippy::wildcard_enum_match_arm,
     reason = "other removals name their target in the record's fields"
 )]
-pub(crate) fn removal_target(row: &Row, reason: RepeatReason) -> Option<AccessTarget> {
+pub(crate) fn removal_target(
+    OlderRow(row): OlderRow<'_>,
+    reason: RepeatReason,
+) -> Option<AccessTarget> {
     let name = |prefix| {
         text(row)
             .strip_prefix(prefix)?
@@ -197,20 +197,20 @@ pub(crate) fn removal_target(row: &Row, reason: RepeatReason) -> Option<AccessTa
 }
 
 /// Whether an `ApplicationRegistered` record from before rules version 6 replaced the secret.
-pub(crate) fn has_new_secret(row: &Row) -> bool {
+pub(crate) fn has_new_secret(OlderRow(row): OlderRow<'_>) -> bool {
     text(row).ends_with("; new secret")
 }
 
 /// Splits one of the `known` causes off the end of a detail, where rules version 7 stores it after
 /// its label.
 pub(super) fn split_cause<'a>(
-    kind: Kind,
+    OlderRow(row): OlderRow<'_>,
     detail: &'a str,
     label: &str,
     mut known: impl Iterator<Item = Cause>,
 ) -> Option<(Option<&'a str>, Cause)> {
     // A reason can end in any words.
-    if REASON_ONLY.contains(&kind) || DESCRIBED.contains(&kind) {
+    if REASON_ONLY.contains(&row.kind) || DESCRIBED.contains(&row.kind) {
         return None;
     }
     let (before, name) = detail.rsplit_once(label)?;
@@ -219,7 +219,7 @@ pub(super) fn split_cause<'a>(
 }
 
 /// Adds what rules version 8 records to the `facts` of an earlier version.
-pub(super) fn complete(mut facts: Facts, row: &Row) -> Facts {
+pub(super) fn complete(mut facts: Facts, OlderRow(row): OlderRow<'_>) -> Facts {
     let text = text(row);
     if let Facts::Disruption(entry) = &mut facts {
         entry.session = entry.session.take().or_else(|| session_step(row));
@@ -247,7 +247,7 @@ pub(super) fn complete(mut facts: Facts, row: &Row) -> Facts {
     clippy::wildcard_enum_match_arm,
     reason = "the released kinds are fixed"
 )]
-pub(super) fn facts(row: &Row) -> Option<Facts> {
+pub(super) fn facts(OlderRow(row): OlderRow<'_>) -> Option<Facts> {
     let text = row.detail.as_deref()?;
     Some(match row.kind {
         Kind::SwitchStarted => Facts::SwitchoverStart {
@@ -385,6 +385,7 @@ fn node_change(text: &str) -> Option<NodeChange> {
         centre: centre.parse().ok()?,
         added: nodes("add "),
         removed: nodes("remove "),
+        description: None,
     })
 }
 

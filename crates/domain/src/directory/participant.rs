@@ -211,11 +211,13 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             reason,
         } => {
             event.participant = Some(participant.clone());
-            suspend(state, context, participant, reason, event.detail(reason))
+            suspend(state, context, participant, reason, event.because(reason))
         }
         Command::Say { act, reason } => {
             event.participant = Some(act.participant.clone());
-            let event = event.detail(format!("{}: {reason}", act.name()));
+            let event = event
+                .detail(format!("{}: {reason}", act.name()))
+                .reason(reason);
             approve(state, context, act, reason, event)
         }
     }
@@ -327,7 +329,7 @@ fn approve(
         }
     }
     state.put_participant(firm);
-    let mut done = Event::new(act.kind()).detail(reason).approved(counted.act);
+    let mut done = Event::new(act.kind()).because(reason).approved(counted.act);
     done.participant = Some(act.participant.clone());
     effect.events.push(done);
     effect

@@ -152,6 +152,7 @@ pub(crate) fn event(kind: Kind, machine: &Account, id: Digest, reason: &str) -> 
     Event::for_account(kind, machine)
         .facts(Facts::MachineKey { id })
         .detail(format!("key {id}: {reason}"))
+        .reason(reason)
 }
 
 /// Removes the key at once, even on a paused main line. The other keys' tokens stay valid, and so

@@ -71,6 +71,7 @@ impl Batch {
         for event in &mut events {
             event.by = Some(By::Operator(approval.by.clone()).to_string());
             event.detail = Some(approval.reason.clone());
+            event.reason = Some(approval.reason.clone());
         }
         if self.terms.is_held {
             let numbered = self.accounts.iter().zip(state.header.audit.sequence..);

@@ -144,7 +144,9 @@ pub(crate) fn approve(
     reason: &str,
 ) -> Effect {
     let detail = format!("{} from backup {}: {reason}", terms.scope, terms.backup);
-    let event = Event::new(Kind::ActApproved).detail(format!("backup.recover: {detail}"));
+    let event = Event::new(Kind::ActApproved)
+        .detail(format!("backup.recover: {detail}"))
+        .reason(reason);
     let counted = cluster::may_set(state, context)
         .and_then(|()| check_no_branch(state))
         .and_then(|()| validate_reason(reason))
@@ -155,6 +157,7 @@ pub(crate) fn approve(
             effect.events.extend(begun.map(|act| {
                 Event::new(Kind::BackupRecoveryBegun)
                     .detail(detail)
+                    .reason(reason)
                     .approved(act)
             }));
             effect

@@ -10,7 +10,7 @@ use super::{RecoveryPlan, Scope, batch, check_no_branch};
 use crate::apply::outcome::Rejection;
 use crate::apply::rules::Rules;
 use crate::audit::help_desk::{self, right};
-use crate::audit::{Facts, Head, Kind, Row, Verdict, sentence};
+use crate::audit::{Facts, Head, Kind, Row, Verdict};
 use crate::auth::factor::{Channel, ChannelKind, Method, Reset};
 use crate::auth::migration::ParticipantTerms;
 use crate::auth::refused_passwords;
@@ -356,7 +356,7 @@ fn known_gap(backup: &State, live: &State) -> Option<String> {
 
 /// Returns the reason that a record gives for a suspension, if it is one.
 fn suspension_in(row: &Row, unnamed: &OperatorId) -> Option<Suspension> {
-    let given = sentence::reason(row).unwrap_or_default();
+    let given = row.read_reason().unwrap_or_default();
     let (cause, reason) = match (row.kind, row.facts.as_deref()) {
         (Kind::AccountReportedStolen, _) => (SuspensionCause::Theft, given),
         (Kind::AccountSuspended, Some(Facts::LeavingDate(Some(date)))) => {

@@ -452,7 +452,7 @@ fn waive(
         gap.unwrap_or_default()
     );
     let (have, need) = (counted.have, counted.need);
-    let event = Event::new(Kind::ActApproved).detail(&detail);
+    let event = Event::new(Kind::ActApproved).detail(&detail).reason(reason);
     let mut effect = Effect::done(Answer::Approved { have, need }, event);
     // A waiver gives access back, so nothing is lifted before the last approval (I15).
     if have < need {
@@ -461,6 +461,7 @@ fn waive(
     effect.events.push(
         Event::new(Kind::RemovalsWaived)
             .detail(detail)
+            .reason(reason)
             .approved(counted.act),
     );
     let items = ledger::items(state, id, 0).filter(|item| selection.includes(state, item));

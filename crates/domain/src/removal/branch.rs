@@ -205,13 +205,17 @@ fn store_reply(
     reply: &Reply,
 ) -> Option<Event> {
     let (id, number, of) = (&item.history, item.change.sequence, &item.change.of);
-    let detail = match reply {
-        Reply::Waived { reason } => Some(format!("{id}: waived {number} ({of}): {reason}")),
+    let event = match reply {
+        Reply::Waived { reason } => Some(
+            Event::new(Kind::HoldsAnswered)
+                .facts(Facts::for_session(id))
+                .detail(format!("{id}: waived {number} ({of}): {reason}"))
+                .reason(reason),
+        ),
         Reply::Repeated | Reply::Held => None,
     };
-    let event = Event::new(Kind::HoldsAnswered).facts(Facts::for_session(id));
     release.answer(state, item, reply.clone(), Vec::new());
-    detail.map(|detail| event.detail(detail))
+    event
 }
 
 /// Puts each waiver of a session command on the review list. `effect` has the command's own event,

@@ -67,7 +67,8 @@ pub(super) fn classify(row: &Row) -> Option<(RepeatReason, RemovedAccess)> {
     {
         return None;
     }
-    let named = sentence::removal_target(row, reason);
+    let older = row.older();
+    let named = older.and_then(|older| sentence::removal_target(older, reason));
     let unknown = (Reason::Unclassified, vec![Removal::Unknown(row.kind)]);
     let (of, (reason, removals)) = match (reason, row.facts.as_deref()) {
         (Reason::CallerRetirement, _) => (named, (reason, vec![Removal::Caller(None)])),
@@ -76,7 +77,7 @@ pub(super) fn classify(row: &Row) -> Option<(RepeatReason, RemovedAccess)> {
         }
         (Reason::CallerReplacement, _) => (named, unknown),
         (Reason::ClientRetirement, _) => (named, (reason, vec![Removal::Client(None)])),
-        (Reason::ApplicationRestriction, _) if sentence::has_new_secret(row) => {
+        (Reason::ApplicationRestriction, _) if older.is_some_and(sentence::has_new_secret) => {
             (named, (reason, vec![Removal::ClientSecret(None)]))
         }
         (Reason::ApplicationRestriction, _) => (named, unknown),

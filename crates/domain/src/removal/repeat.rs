@@ -72,7 +72,7 @@ pub(super) fn repeat(
         }
         let mut event = item
             .event(state, kind, vec![removal.clone()])
-            .detail(&retired.reason);
+            .because(&retired.reason);
         match (removal, of) {
             (Removal::Role(role), _) => event.facts = Some(Facts::Role(role)),
             (Removal::Leaving(date), _) => event.facts = Some(Facts::LeavingDate(Some(date))),

@@ -81,7 +81,7 @@ impl ClockRepair {
         }
         let [from, to] = [from, self.to].map(|at| state.calendar.zone.format(at));
         let detail = format!("from {from} to {to}: {}", self.reason);
-        Effect::done(Answer::Nothing, event.detail(detail))
+        Effect::done(Answer::Nothing, event.detail(detail).reason(&self.reason))
     }
 
     /// Scans all accounts, and rewrites only those that were used while the clock was wrong.

@@ -341,7 +341,10 @@ pub(super) fn register(
         have: counted.have,
         need: counted.need,
     };
-    let mut effect = Effect::done(approved, Event::new(Kind::ActApproved).detail(detail));
+    let mut effect = Effect::done(
+        approved,
+        Event::new(Kind::ActApproved).detail(detail).reason(reason),
+    );
     if counted.have < counted.need {
         return Ok(effect);
     }
@@ -370,7 +373,9 @@ pub(super) fn register(
         .collect();
     detail.extend(effect.holds_secret.then(|| "new secret".to_owned()));
     detail.extend(overlap_s.map(|seconds| format!("overlap {seconds} s")));
-    let event = Event::new(Kind::ApplicationRegistered).detail(detail.join("; "));
+    let event = Event::new(Kind::ApplicationRegistered)
+        .detail(detail.join("; "))
+        .reason(reason);
     effect.events.push(event.approved(counted.act));
     Ok(effect)
 }
@@ -507,7 +512,9 @@ pub(super) fn retire(
         reason: reason.to_owned(),
     };
     let count = put_retired(state, id, retired);
-    let event = Event::new(Kind::ClientRetired).detail(format!("{id}: {reason}"));
+    let event = Event::new(Kind::ClientRetired)
+        .detail(format!("{id}: {reason}"))
+        .reason(reason);
     let effect = Effect::done(Answer::TokensEnded { count }, event);
     Ok(review::add_for_review(
         state,

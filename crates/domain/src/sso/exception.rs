@@ -109,7 +109,9 @@ pub(super) fn end_overlap(
         .ok_or(Rejection::NoSuchApplication)?;
     known.overlap(context.now).ok_or(Rejection::AlreadySo)?;
     application::restrict(state, id, |known| known.old_secret = None);
-    let event = Event::new(Kind::SecretOverlapEnded).detail(format!("{id}: {reason}"));
+    let event = Event::new(Kind::SecretOverlapEnded)
+        .detail(format!("{id}: {reason}"))
+        .reason(reason);
     Ok(Effect::done(Answer::Nothing, event))
 }
 
@@ -140,14 +142,18 @@ pub(super) fn admit(
     let act = Act::Client(ClientException::Admission(id.clone(), session.clone()));
     let counted = Target::Named(format!("admit application {id}"), act).record(state, context)?;
     let (have, need) = (counted.have, counted.need);
-    let event = Event::new(Kind::ActApproved).detail(format!("admit application {id}: {reason}"));
+    let event = Event::new(Kind::ActApproved)
+        .detail(format!("admit application {id}: {reason}"))
+        .reason(reason);
     let mut effect = Effect::done(Answer::Approved { have, need }, event);
     if have >= need {
         state
             .sso
             .applications
             .change(id, |known| known.is_admitted = true);
-        let event = Event::new(Kind::ClientAdmitted).detail(format!("{id}: {session}"));
+        let event = Event::new(Kind::ClientAdmitted)
+            .detail(format!("{id}: {session}"))
+            .reason(reason);
         effect.events.push(event.approved(counted.act));
     }
     Ok(effect)

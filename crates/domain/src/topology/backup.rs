@@ -190,7 +190,9 @@ pub(crate) fn record_backup(
     id: BackupId,
     reason: &str,
 ) -> Effect {
-    let event = Event::new(Kind::BackupTaken).detail(format!("{id}: {reason}"));
+    let event = Event::new(Kind::BackupTaken)
+        .detail(format!("{id}: {reason}"))
+        .reason(reason);
     if let Err(rejection) =
         authorise(state, context.actor, context.now).and_then(|()| validate_reason(reason))
     {
@@ -318,7 +320,8 @@ pub(crate) fn begin(
     );
     let mut event = Event::new(Kind::Restored)
         .by(format!("operator/{}", restored.by))
-        .detail(detail);
+        .detail(detail)
+        .reason(&restored.reason);
     if let Some(witness) = &founding.witness {
         event = event.facts(Facts::RestoredWitness {
             settings: witness.settings.clone(),
@@ -401,6 +404,7 @@ fn end_sessions(state: &mut State, context: &Context<'_>) -> Vec<Event> {
             Event::new(kind)
                 .facts(Facts::for_session(&id))
                 .detail(format!("{id}: {why}"))
+                .reason(why)
         };
         if plan.boundary.is_some() {
             let why = "open in the backup that this cluster began with; its branch is in none";

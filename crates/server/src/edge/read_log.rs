@@ -100,6 +100,9 @@ fn row(kind: Kind, actor: &str, detail: String) -> Row {
         facts: None,
         address: None,
         attempt: None,
+        rules: None,
+        reason: None,
+        ordered_by: Vec::new(),
     }
 }
 
@@ -218,6 +221,8 @@ impl ReadLog {
     /// Appends a record. The OS has it when this function returns, and it is fsynced within a
     /// second.
     fn append(&self, mut row: Row) -> Result<(), audit::Error> {
+        let state = self.0.node.main().state();
+        row.rules = (state.rules().records_reasons()).then_some(state.header().rules_version);
         let now = self.0.node.time();
         let mut last = self.0.last.lock().unwrap_or_else(PoisonError::into_inner);
         let head = self.0.trail.head();

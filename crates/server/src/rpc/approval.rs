@@ -9,7 +9,7 @@ use consensus::storage::audit::Selector;
 use domain::access::approval::{self, Act, ApprovalMap, ApprovedAct, ID_DIGITS, Withdrawal};
 use domain::access::registration::RegistrationTerms;
 use domain::access::update::ClientRules;
-use domain::audit::{Row, sentence};
+use domain::audit::Row;
 use domain::auth::portal::Portal;
 use domain::directory::account::By;
 use domain::directory::participant::ParticipantChange;
@@ -410,7 +410,7 @@ fn find_waived_items(state: &State, waiver: &Waiver, message: &mut operator::Wai
     }
 }
 
-/// Reads the details of the audit record that an approval of `act` left at the time `at`. The state
+/// Reads the reason in the audit record that an approval of `act` left at the time `at`. The state
 /// does not keep an approval's reason.
 async fn recorded_reason(
     edge: &Edge,
@@ -437,7 +437,7 @@ async fn recorded_reason(
         let approval = row.approval.as_ref();
         approval.is_some_and(|approval| approval.statement.arguments == digest)
     })?;
-    sentence::approval_text(&row, act.name()).map(str::to_owned)
+    row.read_approval_reason(act.name()).map(str::to_owned)
 }
 
 async fn read_rows(edge: &Edge, line: &Line, from: u64, rows_max: usize) -> Option<Vec<Row>> {

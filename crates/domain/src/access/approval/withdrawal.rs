@@ -52,7 +52,8 @@ impl Withdrawal {
                 let act = statement.arguments;
                 let mut event = event
                     .facts(Facts::ApprovalWithdrawal { act })
-                    .detail(detail);
+                    .detail(detail)
+                    .reason(&self.reason);
                 event.participant = firm;
                 Effect::done(Answer::Nothing, event)
             }

@@ -36,7 +36,9 @@ pub(super) fn delete(
     reason: &str,
 ) -> Effect {
     let detail = format!("delete {holder}: {reason}");
-    let event = Event::new(Kind::RegistrationApproved).detail(detail.clone());
+    let event = Event::new(Kind::RegistrationApproved)
+        .detail(detail.clone())
+        .reason(reason);
     let validated = may_set(state, context)
         .and_then(|()| validate_reason(reason))
         .and_then(|()| validate_deletion(state, holder));
@@ -62,6 +64,7 @@ pub(super) fn delete(
             .change(holder, |known| known.deleted = Some(deleted));
         let done = Event::new(Kind::CallerDeleted)
             .detail(detail)
+            .reason(reason)
             .approved(counted.act);
         effect.events.push(done);
     }

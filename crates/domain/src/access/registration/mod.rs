@@ -415,7 +415,9 @@ fn register(
     if let Some(names) = registering.lifted() {
         detail.push_str(&format!("; lifts {names}"));
     }
-    let event = Event::new(Kind::RegistrationApproved).detail(detail.clone());
+    let event = Event::new(Kind::RegistrationApproved)
+        .detail(detail.clone())
+        .reason(reason);
     let validated = may_set(state, context)
         .and_then(|()| validate_reason(reason))
         .and_then(|()| validate_registration(state, registering));
@@ -453,6 +455,7 @@ fn register(
                 key: Some(registering.key),
             })
             .detail(detail)
+            .reason(reason)
             .approved(counted.act);
         effect.events.push(done);
         effect.events.extend(outages);
@@ -508,7 +511,8 @@ fn retire(state: &mut State, context: &Context<'_>, holder: &CallerId, reason: &
         .facts(Facts::CallerRetirement {
             holder: holder.to_string(),
         })
-        .detail(format!("{holder}: {reason}"));
+        .detail(format!("{holder}: {reason}"))
+        .reason(reason);
     let by = match may_retire(state, context, holder, reason) {
         Ok(by) => by,
         Err(rejection) => return Effect::rejected(rejection, event),

@@ -273,6 +273,8 @@ behaviours! {
         holds_skipped_repeats,
         /// A native client confirms its logins, unless operators have turned that off under these rules.
         confirms_older_native_clients,
+        /// Audit records name their rules version, and have reasons and callers in fields of their own.
+        records_reasons,
     }
 }
 

@@ -62,7 +62,8 @@ impl<'a> ExactCauses<'a> {
             if !stored.is_some_and(|cause| STAND_INS.contains(&cause)) {
                 return stored;
             }
-            let found = detail.and_then(|it| sentence::split_cause(row.kind, it, label, later()));
+            let found =
+                detail.and_then(|it| sentence::split_cause(row.older()?, it, label, later()));
             let Some((before, exact)) = found else {
                 return stored;
             };

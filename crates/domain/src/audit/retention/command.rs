@@ -96,7 +96,11 @@ impl Change {
         let arguments: String = arguments
             .map(|(name, value)| format!(", {name} {value}"))
             .collect();
-        let event = |kind| Event::new(kind).detail(format!("{}{arguments}: {reason}", self.name()));
+        let event = |kind| {
+            Event::new(kind)
+                .detail(format!("{}{arguments}: {reason}", self.name()))
+                .reason(reason)
+        };
         let mut effect = Effect::done(Answer::Approved { have, need }, event(Kind::ActApproved));
         if have >= need {
             let kind = match self {
@@ -245,7 +249,7 @@ fn place_hold(state: &mut State, context: &Context<'_>, reason: &str) -> Result<
     });
     Ok(Effect::done(
         Answer::Nothing,
-        Event::new(Kind::LegalHoldPlaced).detail(reason),
+        Event::new(Kind::LegalHoldPlaced).because(reason),
     ))
 }
 

@@ -53,8 +53,9 @@ fn describe(change: &Change, reason: &str, zone: &Zone) -> String {
 
 /// Records an operator's approval, and applies the change once there are enough.
 fn approve(state: &mut State, context: &Context<'_>, change: &Change, reason: &str) -> Effect {
-    let mut event =
-        Event::new(Kind::MigrationProposed).detail(describe(change, reason, &state.calendar.zone));
+    let mut event = Event::new(Kind::MigrationProposed)
+        .detail(describe(change, reason, &state.calendar.zone))
+        .reason(reason);
     match change {
         Change::Switch {
             of: Subject::Participant(id),
@@ -93,6 +94,7 @@ fn approve(state: &mut State, context: &Context<'_>, change: &Change, reason: &s
     apply_change(state, now, change);
     let mut done = Event::new(change.kind())
         .detail(describe(change, reason, &state.calendar.zone))
+        .reason(reason)
         .approved(counted.act);
     if let Some(approval_event) = effect.events.first() {
         done.participant.clone_from(&approval_event.participant);

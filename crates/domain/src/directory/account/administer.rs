@@ -272,7 +272,7 @@ fn suspend(
 ) -> Effect {
     let event = Event::for_account(Kind::AccountSuspended, &account)
         .by(&by)
-        .detail(reason);
+        .because(reason);
     if !account.active() {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
@@ -305,7 +305,7 @@ fn revoke_otp(
     };
     let event = Event::for_account(Kind::OtpRevoked, &account)
         .facts(Facts::Revocation { is_repeat: false })
-        .detail(reason);
+        .because(reason);
     if let Err(rejection) = machine::check_is_person(account.class) {
         return Effect::rejected(rejection, event);
     }
@@ -343,7 +343,9 @@ fn end_tokens(
             u32::from(own && tokens.end(one))
         }
     };
-    let mut event = Event::for_account(Kind::TokensEnded, account).by(by);
+    let mut event = Event::for_account(Kind::TokensEnded, account)
+        .by(by)
+        .reason(reason);
     event.detail = (!reason.is_empty()).then(|| reason.to_owned());
     let effect = Effect::done(Answer::TokensEnded { count }, event);
     match count {
@@ -366,7 +368,7 @@ fn revoke_authenticator(
     state.short_lived.tokens.end_for_account(&account.id);
     state.put_account(account);
     let carry = state.header.line.carry();
-    let effect = Effect::done(Answer::Changed { carry }, event.by(&by).detail(reason));
+    let effect = Effect::done(Answer::Changed { carry }, event.by(&by).because(reason));
     Ok(review::add_for_review(state, context, &by, effect))
 }
 
@@ -379,7 +381,7 @@ fn revoke_card(
 ) -> Effect {
     let event = Event::for_account(Kind::CardRevoked, &account)
         .by(by)
-        .detail(reason);
+        .because(reason);
     if let Err(rejection) = machine::check_is_person(account.class) {
         return Effect::rejected(rejection, event);
     }
@@ -413,7 +415,9 @@ fn disable_method(
         Switch::OffFrom(at) => format!(" from {}", state.calendar.zone.format(at)),
         Switch::Off | Switch::On | Switch::OnFrom(_) => String::new(),
     };
-    let event = event.detail(format!("{method:?} off{when}: {reason}"));
+    let event = event
+        .detail(format!("{method:?} off{when}: {reason}"))
+        .reason(reason);
     // Whoever did this would believe that the machine had been stopped.
     if let Err(rejection) = machine::check_is_person(account.class) {
         return Effect::rejected(rejection, event);

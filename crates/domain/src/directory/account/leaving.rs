@@ -105,7 +105,7 @@ pub(crate) fn set(state: &mut State, account: &mut Account, day: Option<Day>, by
 pub(crate) fn event(account: &Account) -> Event {
     Event::for_account(Kind::LeavingDateSet, account)
         .facts(Facts::LeavingDate(account.leaving.clone()))
-        .detail(describe(account.leaving.as_ref().map(|date| date.day)))
+        .because(describe(account.leaving.as_ref().map(|date| date.day)))
 }
 
 pub(crate) fn describe(day: Option<Day>) -> String {

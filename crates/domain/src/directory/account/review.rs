@@ -92,7 +92,8 @@ impl Review {
         );
         let mut event = Event::new(kind)
             .facts(Facts::Review { change: self.kind })
-            .detail(detail);
+            .detail(detail)
+            .reason(&self.reason);
         event.account.clone_from(&self.account);
         event.participant.clone_from(&self.participant);
         event.class = self.class;

@@ -72,6 +72,7 @@ pub(crate) fn event(kind: Kind, account: &Account, role: &Role, reason: &str) ->
     Event::for_account(kind, account)
         .facts(Facts::Role(role.clone()))
         .detail(format!("{role}: {reason}"))
+        .reason(reason)
 }
 
 /// Removes the role at once, even on a paused main line. The person stays logged in to other

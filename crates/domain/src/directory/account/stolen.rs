@@ -47,7 +47,7 @@ pub(super) fn report(
 
     let event = Event::for_account(Kind::AccountReportedStolen, &account)
         .by(&by)
-        .detail(reason)
+        .because(reason)
         .repeat(RepeatReason::Theft);
     let mut effect = Effect::done(Answer::Changed { carry }, event);
     effect
@@ -98,11 +98,17 @@ pub(crate) fn reject_requests(
         let mut event = Event::for_account(Kind::ChangeRejected, account);
         event.account = Some(request.account.clone());
         event.class = Some(request.class);
-        events.push(event.by(by).detail(detail).facts(Facts::ChangeRequest {
-            id,
-            change: Some(request.act.kind()),
-            role: None,
-        }));
+        events.push(
+            event
+                .by(by)
+                .detail(detail)
+                .reason(&reason)
+                .facts(Facts::ChangeRequest {
+                    id,
+                    change: Some(request.act.kind()),
+                    role: None,
+                }),
+        );
         state.change_requests.set(ChangeRequest {
             decided: Some((Decision::Rejected { reason }, by.clone(), now)),
             ..request

@@ -365,7 +365,7 @@ fn event(kind: Kind, state: &State, account: &Account, warning: &Warning) -> Eve
             warned_at: warning.at,
             last_day,
         })
-        .detail(detail)
+        .because(detail)
 }
 
 fn effect(kind: Kind, events: Result<Vec<Event>, Rejection>) -> Effect {

@@ -237,7 +237,7 @@ pub(super) fn carry_out(
     let repeat = repeat(request, &account);
     let mut event = Event::for_account(request.act.kind(), &account)
         .repeat(repeat)
-        .detail(request.reason.clone());
+        .because(request.reason.clone());
     if event.kind == Kind::OtpRevoked {
         event = event.facts(Facts::Revocation { is_repeat: false });
     }
@@ -259,7 +259,7 @@ pub(super) fn carry_out(
         }
         Act::SetLeavingDate(day) => {
             let detail = format!("{}: {}", leaving::describe(*day), request.reason);
-            event = leaving::set(state, &mut account, *day, checker).detail(detail);
+            event = leaving::set(state, &mut account, *day, checker).because(detail);
         }
         Act::Unlock(method) => account.attempts_mut(*method).unlock(now),
         Act::SetEmail(address) => {

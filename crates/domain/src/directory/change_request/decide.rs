@@ -541,7 +541,7 @@ fn decide(
         && state.rules().records_checkers_reasons()
     {
         // The maker's reason is in the record of the request.
-        event = event.detail(request_detail(&request, reason));
+        event = with_reason(event, &request, reason);
     }
     if let Err(rejection) = still_open(&request, now) {
         return Effect::rejected(rejection, event);
@@ -563,25 +563,30 @@ pub(super) fn describe_request(mut event: Event, request: &ChangeRequest) -> Eve
     } else {
         None
     };
-    event
-        .facts(crate::audit::Facts::ChangeRequest {
-            id: request.id.to_string(),
-            change: Some(request.act.kind()),
-            role,
-        })
-        .detail(request_detail(request, &request.reason))
+    let event = event.facts(crate::audit::Facts::ChangeRequest {
+        id: request.id.to_string(),
+        change: Some(request.act.kind()),
+        role,
+    });
+    with_reason(event, request, &request.reason)
 }
 
-fn request_detail(request: &ChangeRequest, reason: &str) -> String {
+fn with_reason(event: Event, request: &ChangeRequest, reason: &str) -> Event {
     let (kind, id) = (request.act.kind(), request.id);
     if let Act::GrantRole(role) = &request.act {
-        return format!("{kind} ({id}) {role}: {reason}");
+        return event
+            .detail(format!("{kind} ({id}) {role}: {reason}"))
+            .reason(reason);
     }
-    if let Act::AddKey(key) = &request.act {
-        return format!("{kind} ({id}): key {}: {reason}", key.id);
-    }
-    if let Act::SetLeavingDate(day) = request.act {
-        return format!("{kind} ({id}): {}: {reason}", leaving::describe(day));
-    }
-    format!("{kind} ({id}): {reason}")
+    // The record has the key or the date nowhere else.
+    let reason = if let Act::AddKey(key) = &request.act {
+        format!("key {}: {reason}", key.id)
+    } else if let Act::SetLeavingDate(day) = request.act {
+        format!("{}: {reason}", leaving::describe(day))
+    } else {
+        reason.to_owned()
+    };
+    event
+        .detail(format!("{kind} ({id}): {reason}"))
+        .reason(reason)
 }

@@ -124,6 +124,8 @@ pub(super) fn apply(
         (Some(first), Some(last)) => format!(" from {first} to {last}"),
         (None, _) | (_, None) => String::new(),
     };
-    let event = event.detail(format!("{count} reminded{range}: {reason}"));
+    let event = event
+        .detail(format!("{count} reminded{range}: {reason}"))
+        .reason(reason);
     Effect::done(Answer::Reminded { count, through }, event)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::agreed::{approve, approved, authorise, operator, operator_or_node};
-use super::record::{detail, with_approvals};
+use super::record::{detail, with_approvals, with_reason};
 use super::rollover::{abandon, answer_holds, refuse_unrecorded_codes, roll_over};
 use super::{Act, Boundary, Command, PLANS_MAX, Phase, Plan};
 use super::{lease, resume, shadow, unattended, unplanned, withdrawn};
@@ -101,7 +101,10 @@ pub(crate) fn apply(
             reason,
         } => resume::force(state, context, session, (*fencing, reason)),
     });
-    let event = event.facts(command.facts(state)).detail(detail(command));
+    let event = with_reason(
+        command,
+        event.facts(command.facts(state)).detail(detail(command)),
+    );
     if result.is_ok()
         && let Some(operation) = script_operation(command)
     {

@@ -64,6 +64,21 @@ pub(super) fn with_approvals(
     }
 }
 
+/// Adds the command's reason, and the caller of an order that a node passes on.
+pub(super) fn with_reason(command: &Command, mut event: Event) -> Event {
+    if let Command::BeginUnplanned { order } | Command::Adopt { order, .. } = command {
+        event.ordered_by = vec![order.by.to_string()];
+        event.reason(&order.reason)
+    } else if let Command::Abandon { reason, .. }
+    | Command::CancelShadow { reason, .. }
+    | Command::Resume { reason, .. } = command
+    {
+        event.reason(reason)
+    } else {
+        event
+    }
+}
+
 /// Builds the audit event's detail text. For a rollover, it includes the evidence's digests, so
 /// that they survive after the session's record is evicted.
 pub(super) fn detail(command: &Command) -> String {

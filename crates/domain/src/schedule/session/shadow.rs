@@ -354,7 +354,8 @@ pub(crate) fn cancel_for_real_work(state: &mut State, context: &Context<'_>, eff
     if let Some(id) = end_cancelled(state, context, &why) {
         let event = Event::new(Kind::ShadowCancelled)
             .facts(Facts::for_session(&id))
-            .detail(format!("{id}: {why}"));
+            .detail(format!("{id}: {why}"))
+            .reason(why);
         effect.events.push(event);
     }
 }

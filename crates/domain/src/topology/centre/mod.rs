@@ -232,6 +232,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             event.facts = started
                 .is_ok()
                 .then(|| Facts::SwitchoverStart { to: to.clone() });
+            event = event.reason(reason);
             started
         }
         Command::SwitchDone { to } => {

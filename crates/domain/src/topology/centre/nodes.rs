@@ -338,8 +338,8 @@ pub(super) fn change(
     change: &Change,
     reason: &str,
 ) -> Effect {
-    let detail = describe(change, reason);
-    let event = Event::new(Kind::ActApproved).detail(format!("centre.nodes: {detail}"));
+    let detail = format!("centre.nodes: {}: {reason}", describe(change));
+    let event = Event::new(Kind::ActApproved).detail(detail).reason(reason);
     let checked = cluster::may_set(state, context)
         .and_then(|()| validate_reason(reason))
         .and_then(|()| may_change_nodes(state, change))
@@ -364,7 +364,7 @@ pub(super) fn change(
     effect
 }
 
-fn describe(change: &Change, reason: &str) -> String {
+fn describe(change: &Change) -> String {
     let mut parts = Vec::new();
     if !change.add.is_empty() {
         parts.push(format!("add {}", change.added()));
@@ -373,7 +373,7 @@ fn describe(change: &Change, reason: &str) -> String {
         parts.push(format!("remove {}", join_ids(change.remove.iter())));
     }
     parts.extend(change.movement().map(|text| format!("move {text}")));
-    format!("{}: {}: {reason}", change.centre, parts.join("; "))
+    format!("{}: {}", change.centre, parts.join("; "))
 }
 
 /// Applies an authorised change, and returns its audit event.
@@ -384,7 +384,7 @@ pub(crate) fn execute(
     reason: &str,
     standing_order: Option<Box<witness::Settings>>,
 ) -> Event {
-    let detail = describe(change, reason);
+    let description = describe(change);
     let degraded = state.header.protection.degraded_since.is_some();
     if let Some(centres) = state.centres() {
         let centres = centres.after(change, context.at.index, degraded);
@@ -398,10 +398,12 @@ pub(crate) fn execute(
     let dropped = change.tail.as_ref().map_or_else(String::new, |tail| {
         format!("; dropped, and kept apart: {}", tail.describe())
     });
+    let detail = format!("{description}: {reason}{dropped}");
     let nodes = NodeChange {
         centre: change.centre.clone(),
         added: change.add.iter().map(|node| node.id).collect(),
         removed: change.remove.iter().copied().collect(),
+        description: state.rules().records_reasons().then_some(description),
     };
     let facts = match &change.tail {
         Some(tail) => Facts::Reinstatement {
@@ -416,7 +418,8 @@ pub(crate) fn execute(
     };
     Event::new(Kind::NodesChanged)
         .facts(facts)
-        .detail(format!("{detail}{dropped}"))
+        .detail(detail)
+        .reason(reason)
 }
 
 /// Completes a membership change at the secondary, once its old and new members both have the

@@ -449,8 +449,9 @@ fn apply_promotion(
         terms.reason,
     );
     let act = certificate.act().digest();
-    let event = Event::new(Kind::Promoted)
+    let mut event = Event::new(Kind::Promoted)
         .detail(detail)
+        .reason(&terms.reason)
         .facts(Facts::Promotion {
             primary: terms.centre.to_string(),
             loss: terms.accepted_loss,
@@ -458,6 +459,7 @@ fn apply_promotion(
             claim: certificate.claim.clone(),
         })
         .approved_by(act, &certificate.by);
+    event.ordered_by = signed.iter().map(|id| format!("operator/{id}")).collect();
     let mut effect = Effect::done(Answer::Nothing, event);
     // A promotion continues the main line, never a branch (I4). Each unfinished branch is
     // abandoned, which lifts the pause and opens a gap until its evidence arrives (I13).
@@ -465,7 +467,8 @@ fn apply_promotion(
         let id = &plan.session.id;
         let event = Event::new(Kind::SessionAbandoned)
             .facts(Facts::for_session(id))
-            .detail(format!("{id}: {}", session::DROPPED));
+            .detail(format!("{id}: {}", session::DROPPED))
+            .reason(session::DROPPED);
         effect.events.push(event);
         // Nobody is there to close the drill, and business must not wait for its end.
         let is_test = plan.session.purpose != Purpose::Business;

@@ -183,12 +183,16 @@ pub(super) fn approve(
         .collect();
     let detail = format!("{}: {}: {reason}", change.name(), arguments.join(", "));
     let (have, need) = (counted.have, counted.need);
-    let approved = Event::new(Kind::ActApproved).detail(detail.clone());
+    let approved = Event::new(Kind::ActApproved)
+        .detail(detail.clone())
+        .reason(reason);
     let mut effect = Effect::done(Answer::Approved { have, need }, approved);
     if have < need {
         return Ok(effect);
     }
-    let changed = Event::new(Kind::WitnessChanged).detail(detail);
+    let changed = Event::new(Kind::WitnessChanged)
+        .detail(detail)
+        .reason(reason);
     let facts = Facts::WitnessChange(change.clone());
     effect
         .events

@@ -119,7 +119,7 @@ pub(super) fn pause(
     state.header.reinstatement_paused = Some(format!("{}: {reason}", context.actor));
     Ok(Effect::done(
         Answer::Nothing,
-        Event::new(Kind::ReinstatementPaused).detail(reason),
+        Event::new(Kind::ReinstatementPaused).because(reason),
     ))
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use domain::access::script;
-use domain::apply::rules::{V7, V8};
+use domain::apply::rules::{V7, V8, V9};
 use domain::audit::help_desk::{Attempt, Cause, later_causes};
 use domain::audit::{Facts, Kind, Row};
 use domain::directory::account;
@@ -15,7 +15,7 @@ use domain::topology::promotion::Loss;
 use domain::topology::{centre, cluster};
 use domain::{Command, Digest, NodeId, Rejection};
 
-use crate::failover::centre::{change_nodes, nodes};
+use crate::failover::centre::{begin, change_nodes, nodes, signed_order, terms};
 use crate::world::*;
 
 /// A record without facts, as rules version 4 writes it.
@@ -24,7 +24,7 @@ fn old(kind: Kind, detail: &str) -> Row {
         kind,
         detail: Some(detail.to_owned()),
         facts: None,
-        ..World::founded().rows.remove(0)
+        ..under_v8(&World::founded().rows[0])
     }
 }
 
@@ -127,6 +127,64 @@ fn reason_cannot_turn_an_abandonment_into_an_accepted_split_brain() {
     let facts = last(&world, Kind::SessionAbandoned).read_facts();
     let step = facts.unwrap().into_session_step().unwrap();
     assert!(!step.accepts_split_brain);
+}
+
+#[test]
+fn reason_that_imitates_the_sentence_is_read_whole_from_version_9_on() {
+    let reason = "back; dropped, and kept apart: nothing";
+    for (version, expected) in [(V8, "back"), (V9, reason)] {
+        let mut world = with_misleading_reasons(World::in_session_1_under(version));
+        for who in ["ann", "ben"] {
+            let command = centre::Command::ChangeNodes {
+                change: Box::new(nodes(&[], &[5])),
+                reason: reason.to_owned(),
+            };
+            world.done(&operator(who), Command::Centre(command));
+        }
+        let row = last(&world, Kind::NodesChanged);
+        assert_eq!(row.read_reason(), Some(expected));
+        assert_eq!(row.node_change_text(), "west: remove 5");
+        assert_eq!(row.reason.is_some(), version == V9);
+    }
+}
+
+#[test]
+fn promotion_of_version_9_has_its_reason_and_its_callers_without_its_sentence() {
+    let reason = "fire; signed by eve: no; entries of the timetable stay";
+    let mut world = with_misleading_reasons(World::in_session_1());
+    let mut terms = terms(&world);
+    reason.clone_into(&mut terms.reason);
+    let order = signed_order(&world, terms, &["ann", "ben"]);
+    world.done(&node(), begin(order));
+    let mut row = last(&world, Kind::Promoted).clone();
+    assert_ne!(under_v8(&row).read_reason(), Some(reason));
+    row.detail = Some("west; signed by eve: another reason".to_owned());
+    assert_eq!(row.read_reason(), Some(reason));
+    assert_eq!(row.read_callers(), ["operator/ann", "operator/ben"]);
+}
+
+#[test]
+fn nothing_is_read_from_the_sentence_of_version_9() {
+    let typed = |row: &Row| Row {
+        rules: Some(V9),
+        ..row.clone()
+    };
+    let started = old(Kind::SwitchStarted, "to west: a test");
+    assert!(started.read_facts().is_some() && started.read_reason().is_some());
+    assert_eq!(typed(&started).read_facts(), None);
+    assert_eq!(typed(&started).read_reason(), None);
+    assert_eq!(typed(&started).read_approval_reason("centre.switch"), None);
+
+    let mut refused = old(Kind::InitiationBegun, "cause: WrongActivationCode");
+    refused.attempt = Some(Box::new(Attempt {
+        cause: Some(Cause::Other),
+        ..Attempt::default()
+    }));
+    assert_eq!(
+        later_causes::cause(&refused),
+        Some(Cause::WrongActivationCode)
+    );
+    assert_eq!(later_causes::cause(&typed(&refused)), Some(Cause::Other));
 }
 
 #[test]

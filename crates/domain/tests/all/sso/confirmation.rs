@@ -1,7 +1,8 @@
 //! The person's confirmation of a native client's logins.
 
 use domain::access::update::ClientRules;
-use domain::apply::rules::{V6, V7};
+use domain::apply::rules::{V6, V7, V8, V9};
+use domain::audit::{Facts, Kind};
 use domain::topology::safeguards::{Safeguards, lowered_once_approved};
 
 use super::*;
@@ -115,6 +116,61 @@ fn older_cli_changes_no_native_clients_choice() {
         assert_eq!(register_knowing(&mut world, V7, &chosen), chosen);
         let updated = register_knowing(&mut world, V6, &relabelled(native(false)));
         assert_eq!(updated, relabelled(chosen));
+    }
+}
+
+fn turned_on(rows: &[domain::audit::Row]) -> Vec<Option<Facts>> {
+    let rows = rows
+        .iter()
+        .filter(|row| row.kind == Kind::ConfirmationTurnedOn);
+    rows.map(domain::audit::Row::read_facts).collect()
+}
+
+#[test]
+fn raise_to_version_9_and_restore_turn_the_confirmation_on_with_a_record() {
+    let mut world = World::in_session_1_under(V6);
+    register(&mut world, &native(false));
+    world.raise_rules(V8);
+    let id = native(false).id;
+    let stored = |state: &domain::State| state.sso().application(&id).unwrap().settings.clone();
+    assert_eq!(stored(&world.state), native(false));
+    let record = [Some(Facts::Client { id: id.clone() })];
+
+    let later = world.now.plus(MINUTE);
+    let (restored, applied) = crate::failover::backup::restored(&mut world, later);
+    assert_eq!(stored(&restored), native(true));
+    assert_eq!(turned_on(&applied.audit), record);
+
+    world.raise_rules(V9);
+    assert_eq!(stored(&world.state), native(true));
+    assert_eq!(turned_on(&world.rows), record);
+    let login = world.card_token("AU1");
+    let mut new = request(&mut world, login, WIKI);
+    new.request.redirect_uri = LOOPBACK.to_owned();
+    let refused = ApplyResult::Rejected(Rejection::NotAllowed);
+    assert_eq!(authorize(&mut world, &new), refused);
+
+    // A choice under the new rules stays.
+    register(&mut world, &native(false));
+    assert_eq!(stored(&restore(&mut world).state), native(false));
+}
+
+#[test]
+fn raise_to_version_9_leaves_confidential_confirmed_and_retired_clients_alone() {
+    for (before, is_retired) in [
+        (settings(WIKI), false),
+        (native(true), false),
+        (native(false), true),
+    ] {
+        let mut world = World::in_session_1_under(V8);
+        register(&mut world, &before);
+        if is_retired {
+            world.done(&operator("ann"), retirement(WIKI));
+        }
+        world.raise_rules(V9);
+        let stored = world.state.sso().application(&before.id).unwrap();
+        assert_eq!(stored.settings, before);
+        assert_eq!(turned_on(&world.rows), []);
     }
 }
 

@@ -12,7 +12,7 @@ mod seed;
 
 pub use cards::{card_proof, revocation_list};
 pub use drill::{AFTER_DRILL, abandon, always_open, close_both, drill, drill_under, roll_over};
-pub use facts::under_v7;
+pub use facts::{under_v7, under_v8};
 pub use giving::{entry, terms};
 pub use seed::runner;
 
@@ -334,6 +334,13 @@ impl World {
     }
 
     /// Sets the policy, with the approval of two operators.
+    pub fn raise_rules(&mut self, to: u32) {
+        self.done(
+            &node(),
+            Command::Cluster(cluster::Command::RaiseRules { to }),
+        );
+    }
+
     pub fn set_policy(&mut self, policy: policy::Policy) {
         for who in ["ann", "ben"] {
             let policy = policy.clone();

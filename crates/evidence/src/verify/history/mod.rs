@@ -7,7 +7,7 @@ mod outage;
 
 use domain::UnixMs;
 use domain::audit::outage::Outage;
-use domain::audit::{Facts, Kind, Row, Verdict, sentence};
+use domain::audit::{Facts, Kind, Row, Verdict};
 use domain::topology::promotion::Loss;
 
 pub use self::outage::{NearbyRows, attribute};
@@ -289,7 +289,7 @@ impl HistoryBuilder {
     }
 
     fn add_node_change(&mut self, row: &Row) {
-        let mut summary = sentence::node_change_text(row);
+        let mut summary = row.node_change_text();
         let mut events = self.events.iter();
         let facts = match events.rfind(|event| event.kind == EventKind::Takeover) {
             Some(takeover) => detail::node_change_facts(row, &takeover.first),

@@ -6,7 +6,7 @@ use std::ops::Range;
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::audit::{Candidates, Selector};
 use consensus::storage::layout;
-use domain::audit::{Row, Verdict, sentence};
+use domain::audit::{Row, Verdict};
 use domain::primitives::id::SessionId;
 use domain::{LineId, LineRef, Rejection, State, UnixMs};
 use proto::audit::v1 as wire;
@@ -227,7 +227,7 @@ pub(super) fn event(row: &Row) -> wire::AuditEvent {
             .as_deref()
             .map(crate::edge::approvals::statement),
         client_address: convert::text_or_empty(row.address.as_ref()),
-        reason: sentence::reason(row).unwrap_or_default().to_owned(),
+        reason: convert::text_or_empty(row.participant.as_ref().and(row.read_reason()).as_ref()),
         related_kind: detail::related_kind(row).unwrap_or_default(),
         method: row.method.map(convert::method).unwrap_or_default().into(),
         refusal: detail::refusal(row).unwrap_or_default(),

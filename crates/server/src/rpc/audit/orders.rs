@@ -4,7 +4,7 @@ use consensus::storage::audit::Selector;
 use domain::UnixMs;
 use domain::access::approval::TTL_MS_MAX;
 use domain::audit::outage::{OUTAGE_MS_MIN, Outage, OutageReason};
-use domain::audit::{Kind, Row, Verdict, sentence};
+use domain::audit::{Kind, Row, Verdict};
 use evidence::history::{EventKind, HistoryEvent};
 
 use super::{ROWS_PER_READ, Source};
@@ -39,6 +39,7 @@ impl Order {
             let row = change.as_ref().unwrap_or(row);
             // Those who signed a script's grant did not order each of its runs.
             let is_by_operator = !row.by.starts_with("script/");
+            let mut requested = None;
             if let Some(approved) = row
                 .approved
                 .as_ref()
@@ -51,11 +52,19 @@ impl Order {
                 };
                 let period = (row.at.minus(TTL_MS_MAX), row.at);
                 let approval = latest(edge, main, row.sequence, period, is_approval).await?;
-                order.add_callers(approval.map(|approval| approval.by));
+                if let Some(approval) = approval {
+                    order.add_callers([approval.by]);
+                    requested = approval.reason;
+                }
             }
-            order.add_callers(sentence::operation_callers(row));
-            if let Some(reason) = sentence::operation_reason(row).filter(|_| !order.by.is_empty()) {
-                typed_reason(reason, &event.summary).clone_into(&mut order.reason);
+            order.add_callers(row.read_callers());
+            if let Some(reason) = row.read_reason().filter(|_| !order.by.is_empty()) {
+                // `approval sign` only quotes the reason of the request.
+                order.reason = match requested {
+                    Some(requested) => requested,
+                    None if row.rules.is_some() => reason.to_owned(),
+                    None => typed_reason(reason, &event.summary).to_owned(),
+                };
             }
         }
         Ok(order)
@@ -88,7 +97,8 @@ impl Order {
     }
 }
 
-/// `approval sign` quotes the first operator's request, which repeats the event before their reason.
+/// Cuts the first operator's reason out of the second one's, in a record from before rules version 9.
+/// `approval sign` quoted the request, which repeats the event before that reason.
 fn typed_reason<'a>(recorded: &'a str, summary: &str) -> &'a str {
     let signed = recorded.strip_prefix("approval ");
     let Some((_id, asked)) = signed.and_then(|rest| rest.split_once(", asked for: ")) else {

@@ -66,7 +66,7 @@ fn run(world: &mut World, batches: &[Batch]) {
     }
 }
 
-pub(super) fn recover_from(world: &mut World, backup: &State, scope: Scope) -> RecoveryPlan {
+pub(crate) fn recover_from(world: &mut World, backup: &State, scope: Scope) -> RecoveryPlan {
     let plan = plan(world, backup, scope);
     approve(world, &plan, &["ann", "ben"]);
     run(world, &plan.batches);

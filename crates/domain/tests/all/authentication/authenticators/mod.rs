@@ -4,7 +4,7 @@
 mod allow_list;
 mod barrier;
 mod forgotten;
-mod from_backup;
+pub(crate) mod from_backup;
 mod help_desk;
 mod imported;
 mod leaving;

@@ -9,7 +9,7 @@ use domain::access::registration::{self, CallerId, RegistrationTerms};
 use domain::apply::rules::{V5, V6};
 use domain::directory::account::suspension::{self, SuspensionCause};
 use domain::removal::ledger::{self, Coverage};
-use domain::removal::{self, ItemCollector, Selection, Waiver, legacy};
+use domain::removal::{self, ItemCollector, Selection, Waiver};
 use domain::topology::cluster::{self, KeyPin};
 use domain::topology::promotion::Loss;
 use domain::{Answer, SessionId};
@@ -42,7 +42,7 @@ fn lose(world: &mut World, lost: impl FnOnce(&mut World)) -> SessionId {
     history
 }
 
-fn open(world: &World, history: &SessionId) -> BTreeSet<u64> {
+pub(super) fn open(world: &World, history: &SessionId) -> BTreeSet<u64> {
     let open = ledger::items(&world.state, history, 0).filter(|item| item.reply.is_none());
     open.map(|item| item.change.sequence).collect()
 }
@@ -52,7 +52,7 @@ fn repeat(world: &World, history: &SessionId) -> Command {
     Command::Removal(removal::Command::Repeat { history, items })
 }
 
-fn repeat_all(world: &mut World, history: &SessionId) {
+pub(super) fn repeat_all(world: &mut World, history: &SessionId) {
     world.done(&operator("ann"), repeat(world, history));
 }
 
@@ -70,7 +70,7 @@ fn by_both(world: &mut World, command: &Command) {
     }
 }
 
-fn waive_all(world: &mut World, history: &SessionId) {
+pub(super) fn waive_all(world: &mut World, history: &SessionId) {
     let command = waiver(world, history, ALL, false);
     by_both(world, &command);
 }
@@ -227,6 +227,22 @@ fn lost_confirmation_of_a_native_client_is_held_until_it_is_waived() {
 }
 
 #[test]
+fn waiver_of_a_held_setting_keeps_the_confirmation_that_the_upgrade_turned_on() {
+    use crate::sso::confirmation::native;
+    use domain::apply::rules::{V8, V9};
+    let mut world = World::in_session_1_under(V8);
+    register(&mut world, &native(false));
+    // The held settings lack the loopback URI, so only those behind the hold are native.
+    let mut stricter = native(false);
+    stricter.client.as_mut().unwrap().redirect_uris.pop();
+    let history = lose(&mut world, |old| register(old, &stricter));
+    world.raise_rules(V9);
+    waive_all(&mut world, &history);
+    let known = world.state.sso().applications().next().unwrap();
+    assert_eq!(known.settings, native(true));
+}
+
+#[test]
 fn lost_application_settings_keep_only_their_restrictions_until_they_are_waived() {
     let mut world = World::in_session_1();
     let before = settings(WIKI);
@@ -371,22 +387,16 @@ fn upgrade_narrows_an_older_hold_to_what_was_removed() {
 }
 
 #[test]
-fn reset_that_older_rules_skipped_is_reported_until_it_is_made() {
+fn suspension_counts_as_no_other_repeat_after_the_upgrade() {
     let (mut main, evidence) = revoked_under_rules_5();
     let item = evidence.must_repeat[0].sequence;
     main.suspend(&operator("ann"), None, "AU1");
-    let mut upgraded = main.clone();
-    raise(&mut upgraded);
-    let refused = upgraded.roll_over(evidence.clone(), repeated(item)).result;
+    raise(&mut main);
+    let refused = main.roll_over(evidence, repeated(item)).result;
     assert_eq!(
         refused,
         ApplyResult::Rejected(Rejection::NotRepeated { item })
     );
-    main.roll_over(evidence, repeated(item));
-    raise(&mut main);
-    assert_eq!(legacy::skipped_repeats(&main.state).count(), 1);
-    main.revoke_otp("AU1");
-    assert_eq!(legacy::skipped_repeats(&main.state).count(), 0);
 }
 
 #[test]

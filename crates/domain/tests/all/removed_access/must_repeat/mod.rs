@@ -3,6 +3,7 @@
 
 mod effect;
 mod ledger;
+mod skipped;
 mod waivers;
 
 use std::collections::BTreeMap;
