@@ -210,7 +210,7 @@ pub enum Facts {
         /// Its stable name, such as `password-changed`.
         subject: String,
     },
-    /// A code or token of a client was issued, refused or revoked.
+    /// A code or token of a client was issued, refused or revoked, or its confirmation was turned on.
     Client {
         /// The client.
         id: ApplicationId,
@@ -259,6 +259,9 @@ pub struct NodeChange {
     pub added: Vec<NodeId>,
     /// The former members.
     pub removed: Vec<NodeId>,
+    /// The change for people, with the addresses and without the reason. Written from rules version 9 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
 }
 
 /// A [`Disruption`], in its released encoding, and the session step that caused it.

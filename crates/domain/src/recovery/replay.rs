@@ -10,7 +10,7 @@ use super::{RecoveryPlan, Scope, batch, check_no_branch};
 use crate::apply::outcome::Rejection;
 use crate::apply::rules::Rules;
 use crate::audit::help_desk::{self, right};
-use crate::audit::{Facts, Head, Kind, Row, Verdict, sentence};
+use crate::audit::{Facts, Head, Kind, Row, Verdict};
 use crate::auth::factor::{Channel, ChannelKind, Method, Reset};
 use crate::auth::migration::ParticipantTerms;
 use crate::auth::refused_passwords;
@@ -81,10 +81,19 @@ impl TrailReplay {
         let targets = accounts.keys().cloned().map(AccessTarget::Account);
         let targets = targets.chain([AccessTarget::Participant(firm.id.clone())]);
         let held = targets.flat_map(|of| hold::on(&backup, &of));
+        let mut held: Vec<_> = held
+            .map(|(item, one)| (item.change.clone(), vec![one.clone()]))
+            .collect();
+        // The raise of the rules held nothing for an account that was deleted by then.
+        if live.rules().holds_skipped_repeats() {
+            let skipped = removal::legacy::skipped_repeats(&backup).map(|(_, item)| item);
+            let own = skipped.filter(
+                |item| matches!(&item.of, AccessTarget::Account(id) if accounts.contains_key(id)),
+            );
+            held.extend(own.map(|item| (item.clone(), removal::covered(&backup, item))));
+        }
         Ok(Self {
-            held: held
-                .map(|(item, one)| (item.change.clone(), vec![one.clone()]))
-                .collect(),
+            held,
             firm: (
                 firm.status.clone(),
                 terms.unwrap_or_else(|| ParticipantTerms::new(firm.id.clone())),
@@ -347,7 +356,7 @@ fn known_gap(backup: &State, live: &State) -> Option<String> {
 
 /// Returns the reason that a record gives for a suspension, if it is one.
 fn suspension_in(row: &Row, unnamed: &OperatorId) -> Option<Suspension> {
-    let given = sentence::reason(row).unwrap_or_default();
+    let given = row.read_reason().unwrap_or_default();
     let (cause, reason) = match (row.kind, row.facts.as_deref()) {
         (Kind::AccountReportedStolen, _) => (SuspensionCause::Theft, given),
         (Kind::AccountSuspended, Some(Facts::LeavingDate(Some(date)))) => {

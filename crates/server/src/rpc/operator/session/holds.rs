@@ -238,7 +238,7 @@ pub(super) async fn repeat_for_rollover(
     evidence: &Evidence,
     replies: &BTreeMap<u64, Reply>,
 ) -> Result<(), Refusal> {
-    let (main, mut items) = (edge.node().main(), chosen(evidence, replies));
+    let mut items = chosen(evidence, replies);
     repeat_by_commands(edge, call, evidence, &items).await?;
     items.retain(|item| item.of != AccessTarget::Cards);
     if items.is_empty() {
