@@ -55,13 +55,6 @@ impl CardNumber {
     pub fn as_str(&self) -> &str {
         &self.0
     }
-
-    /// Whether the card number is a user principal name (UPN) or an issuer-and-serial pair. Release
-    /// 0.1.0 cannot decode those forms.
-    #[must_use]
-    pub fn needs_rules_v2(&self) -> bool {
-        !id::well_formed(&self.0)
-    }
 }
 
 /// Whether the text is a user principal name (`name@domain`). It must not start with `+` or `-`,

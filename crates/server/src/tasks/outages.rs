@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use consensus::Proposal;
-use domain::apply::rules;
 use domain::apply::outcome;
+use domain::apply::rules;
 use domain::audit::outage::{Outage, OutageReason};
 use domain::auth::used_steps;
 use domain::{Actor, Command, LineId, State, UnixMs};

@@ -46,10 +46,6 @@ async fn added_language_appears_in_pages_and_mail_and_a_broken_one_stops_the_sta
     institution.languages.push("fr".to_owned());
     policy.institution = Some(Box::new(institution));
     cluster.apply_policy(&policy).await;
-    assert_eq!(
-        domain::Command::SetPolicy { policy, seen: None }.rules_needed(),
-        6
-    );
 
     let site = Box::pin(site(cluster, Languages::load(Some(&folder)).unwrap())).await;
     let page = site.browser().get("/?lang=fr-CA").await;

@@ -28,15 +28,23 @@ fn questions(source: &str, names: &[String]) -> Vec<String> {
     let lines = product.lines().filter(|it| !it.trim().starts_with("//"));
     let code: String = lines.flat_map(str::split_whitespace).collect();
     let forms = |name: &String| match name.strip_prefix("rules::") {
-        Some(version) => vec![name.clone(), format!("rules::{{{version}"), format!(",{version}}}")],
+        Some(version) => vec![
+            name.clone(),
+            format!("rules::{{{version}"),
+            format!(",{version}}}"),
+        ],
         None => vec![format!(".{name}()"), format!("Rules::{name}")],
     };
     let compared = ["<", "<=", ">", ">=", "==", "!="]
         .into_iter()
         .flat_map(|sign| (1..=FLOOR).map(move |version| format!("rules_version{sign}{version}")));
-    let knows_rules = ["rules()", "Rules", "rules::", "rules_version"].iter().any(|it| code.contains(it));
+    let knows_rules = ["rules()", "Rules", "rules::", "rules_version"]
+        .iter()
+        .any(|it| code.contains(it));
     let candidates = names.iter().flat_map(forms).chain(compared);
-    candidates.filter(|form| knows_rules && code.contains(form)).collect()
+    candidates
+        .filter(|form| knows_rules && code.contains(form))
+        .collect()
 }
 
 #[test]

@@ -57,8 +57,6 @@ behaviours! {
         reschedules_open_sessions,
         /// A rollover takes its day from the business session that follows.
         rolls_over_into_next_business_session,
-        /// Imported password hashes can have a format that release 0.1.0 does not verify.
-        takes_foreign_hashes,
     }
     V3 {
         /// Approvals can be signed by RSA and P-384 keys.
@@ -89,8 +87,6 @@ behaviours! {
         limits_step_up_mail_apart,
         /// A login that is refused after its factors does not set the time of the last login.
         dates_only_admitted_logins,
-        /// A revocation list keeps its signer, and can be a delta or cover all keys of an authority.
-        knows_revocation_list_signers,
         /// When logins move between lines, only TOTP codes that may have been used are refused.
         carries_used_codes,
         /// The TOTP floor pauses code checks, counts no failure, and does not apply to a new seed.
@@ -109,20 +105,14 @@ behaviours! {
         resumes_business_early,
         /// The primary can resume although a session at the secondary was never opened.
         resumes_after_unopened_sessions,
-        /// A timetable can leave the roles of its sessions undecided.
-        defers_session_roles,
         /// A hold that arrives late ends the affected tokens.
         ends_tokens_on_late_evidence,
         /// Accounts have subject ids, which survive a restore.
         has_subject_ids,
         /// A promotion without loss ends no token.
         keeps_tokens_in_lossless_promotions,
-        /// The leader logs that the secondary knows of a weaker replication mode.
-        logs_mode_confirmations,
         /// A cluster can have a witness.
         has_witnesses,
-        /// Each node registers a signing key.
-        has_node_keys,
     }
     V6 {
         /// Records name what each command removes, and it stays removed when a line is dropped (I13).
@@ -169,18 +159,6 @@ behaviours! {
         allows_any_loopback_port,
         /// A client's shorter idle timeout also applies to its existing logins.
         shortens_idle_logins,
-        /// The order of a client's `acr_values` selects the `acr` claim.
-        selects_requested_acr,
-        /// A passkey keeps its anchors, and `apply` checks them against the allow-list.
-        enforces_passkey_allow_list,
-        /// A token names its browser.
-        names_browsers,
-        /// An account can have a leaving date.
-        has_leaving_dates,
-        /// Administrators can request joiners, movers and leavers in one list.
-        takes_staff_lists,
-        /// An import can carry login names and credentials.
-        imports_credentials,
         /// A reinstated node can skip ids that a dropped history may have used.
         skips_ids_in_reinstatements,
         /// While degraded, a node change need not wait for the previous one.
@@ -231,10 +209,6 @@ behaviours! {
         mails_next_steps,
         /// A suspended account keeps the reason for its suspension.
         keeps_suspension_reasons,
-        /// One step-up can cover the spoken codes of several accounts.
-        issues_codes_in_batches,
-        /// An import can carry a second login name, a leaving date, and apps with other parameters.
-        imports_more_details,
     }
     V8 {
         /// Audit records and drill results have in typed fields all that programs read from them.

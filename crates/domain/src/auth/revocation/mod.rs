@@ -297,15 +297,6 @@ impl List {
             || self.stored(state, true).is_some_and(is_overdue)
     }
 
-    /// Whether the list has fields that only rules version 5 can store.
-    #[must_use]
-    pub fn needs_rules_v5(&self) -> bool {
-        self.signer.is_some()
-            || self.delta.is_some()
-            || !self.holds.is_empty()
-            || self.announces_deltas
-    }
-
     pub(crate) fn is_newer_than(&self, other: &Self) -> bool {
         fn order(list: &List) -> (u64, usize, &[u8]) {
             let long = list.long_number.as_ref().map_or(&[][..], Serial::as_bytes);

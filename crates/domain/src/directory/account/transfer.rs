@@ -51,12 +51,6 @@ pub struct TransferDetails {
 }
 
 impl TransferDetails {
-    /// Whether any of the details needs rules version 7.
-    #[must_use]
-    pub fn needs_rules_v7(&self) -> bool {
-        self.second_name.is_some() || self.leaves_on.is_some() || self.has_app_parameters
-    }
-
     /// Whether there is a password or an authenticator.
     #[must_use]
     pub fn has_credentials(&self) -> bool {
