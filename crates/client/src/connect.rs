@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use decode::pem;
 use tonic::transport::{self, Certificate, Channel, ClientTlsConfig, Identity};
 
 /// How long a node may take to accept a TCP connection.
@@ -33,17 +34,27 @@ pub struct ConnectError {
 
 /// A caller's client certificate, and the CA and name that nodes must present.
 #[derive(Clone)]
-pub struct Tls(ClientTlsConfig);
+pub struct Tls(Result<ClientTlsConfig, String>);
 
 impl Tls {
     /// Builds the settings from PEM texts. `server_name` is the DNS name in the nodes' certificates.
+    /// A fault in a text is reported when a channel is built.
     #[must_use]
     pub fn from_pem(ca: &str, certificate: &str, key: &str, server_name: &str) -> Self {
-        let config = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(separate_blocks(ca)))
-            .identity(Identity::from_pem(separate_blocks(certificate), key))
-            .domain_name(server_name);
-        Self(config)
+        let unusable = |what: &str, error: pem::Error| format!("expected {what}, but {error}");
+        let config = || {
+            let ca = pem::standard_certificates(ca)
+                .map_err(|error| unusable("the CA's certificate", error))?;
+            let chain = pem::standard_certificates(certificate)
+                .map_err(|error| unusable("the caller's certificate", error))?;
+            let key = pem::standard_private_key(key)
+                .map_err(|error| unusable("the caller's key", error))?;
+            Ok(ClientTlsConfig::new()
+                .ca_certificate(Certificate::from_pem(ca))
+                .identity(Identity::from_pem(chain, key.as_bytes()))
+                .domain_name(server_name))
+        };
+        Self(config())
     }
 
     /// Returns tonic's channel builder for `host:port`, for callers that need their own connector.
@@ -51,13 +62,17 @@ impl Tls {
     /// # Errors
     /// If the address or a PEM text is invalid.
     pub fn builder(&self, address: &str) -> Result<transport::Endpoint, ConnectError> {
+        let failed = |cause| ConnectError {
+            address: address.to_owned(),
+            cause,
+        };
+        let config = self.0.clone().map_err(failed)?;
         let builder = transport::Endpoint::from_shared(format!("https://{address}"))
-            .and_then(|builder| builder.tls_config(self.0.clone()))
-            .map_err(|error| ConnectError {
-                address: address.to_owned(),
+            .and_then(|builder| builder.tls_config(config))
+            .map_err(|error| {
                 // tonic's own text is only "transport error".
-                cause: std::error::Error::source(&error)
-                    .map_or_else(|| error.to_string(), ToString::to_string),
+                let cause = std::error::Error::source(&error);
+                failed(cause.map_or_else(|| error.to_string(), ToString::to_string))
             })?;
         Ok(Self::with_timeouts(builder))
     }
@@ -99,13 +114,6 @@ impl Tls {
             channel: self.channel(address)?,
         })
     }
-}
-
-/// Repairs PEM files that were joined without a newline, or with a byte-order mark between them.
-/// The parser would silently skip the second certificate.
-fn separate_blocks(pem: &str) -> String {
-    pem.replace('\u{feff}', "")
-        .replace("----------BEGIN ", "-----\n-----BEGIN ")
 }
 
 /// Hides the private key.

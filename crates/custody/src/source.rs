@@ -122,11 +122,12 @@ fn call_hook(
 
 fn read_key(path: &Path) -> Result<RawKey, Error> {
     let name = path.display();
-    let mut text = Zeroizing::new(String::with_capacity(512));
-    File::open(path)
-        .and_then(|file| file.take(256).read_to_string(&mut text))
+    let mut bytes = Zeroizing::new(Vec::with_capacity(512));
+    let text = File::open(path)
+        .and_then(|file| file.take(256).read_to_end(&mut bytes))
+        .and_then(|_| decode::text::decode(&bytes).map_err(std::io::Error::other))
         .map_err(|error| Error::Source(format!("cannot read the recovery key {name}: {error}")))?;
-    RawKey::from_base64(text.trim_start_matches('\u{feff}')).ok_or_else(|| {
+    RawKey::from_base64(&text).ok_or_else(|| {
         Error::Source(format!(
             "{name} is not a recovery key, which is one line of 44 base64 characters"
         ))

@@ -15,14 +15,14 @@ use toolkit::exit::Failure;
 pub struct Source<'a> {
     /// The file.
     pub path: &'a Path,
-    /// The encoding of text that is not Unicode.
+    /// The encoding, if the user names one.
     pub encoding: Option<&'static Encoding>,
     /// The sheet, if the file is a workbook.
     pub sheet: Option<&'a str>,
 }
 
 impl<'a> Source<'a> {
-    /// A file whose encoding and sheet are detected.
+    /// A file for which the user names no encoding and no sheet.
     #[must_use]
     pub fn new(path: &'a Path) -> Self {
         Self {

@@ -144,7 +144,7 @@ fn hand_edited_files_import_like_the_clean_file() {
 }
 
 #[test]
-fn legacy_encodings_need_the_flag_and_unicode_overrides_it() {
+fn encoding_comes_from_the_mark_or_the_flag_and_is_never_guessed() {
     let big5 = std::fs::read(fixture("accounts-big5.csv")).unwrap();
     let failure = read_as(&big5, None).unwrap_err().to_string();
     assert_contains(&failure, &["a.csv:2: ", "not valid UTF-8", "--encoding"]);
@@ -156,10 +156,12 @@ fn legacy_encodings_need_the_flag_and_unicode_overrides_it() {
     let gb18030 = encoding_rs::GB18030.encode(&clean).0;
     assert_same_as_clean(&read_as(gb18030, Some("GB18030")).unwrap(), "gb18030");
     let utf16be: Vec<u8> = clean.encode_utf16().flat_map(u16::to_be_bytes).collect();
-    assert_same_as_clean(&read_bytes(utf16be), "UTF-16 without a byte order mark");
-    for label in ["big5", "gb18030", "windows-1252"] {
-        assert_same_as_clean(&read_as(&clean, Some(label)).unwrap(), label);
-    }
+    let failure = read_as(&utf16be, None).unwrap_err().to_string();
+    assert_contains(&failure, &["a.csv:1: ", "without a byte-order mark"]);
+    assert_same_as_clean(&read_as(&utf16be, Some("utf-16be")).unwrap(), "utf-16be");
+    let marked = format!("\u{feff}{clean}");
+    let failure = read_as(&marked, Some("big5")).unwrap_err().to_string();
+    assert_contains(&failure, &["is UTF-8, not Big5", "leave out --encoding"]);
     for (name, label, expected) in [
         (&b"Zo\xeb O\x92Neil"[..], "windows-1252", "Zoë O’Neil"),
         // These bytes are also valid UTF-8.
@@ -392,7 +394,7 @@ fn oversized_and_endless_files_are_refused_without_reading_them() {
         &["limit is 512 MiB"],
     );
     let endless = read(Path::new("/dev/zero"), None).unwrap_err();
-    assert_contains(&endless.what, &["limit is 256 KiB"]);
+    assert_contains(&endless.what, &["NUL character"]);
 }
 
 #[test]

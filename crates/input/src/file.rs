@@ -8,6 +8,7 @@ use std::io::{self, Read as _};
 use std::os::fd::AsFd as _;
 use std::path::Path;
 
+use decode::{pem, text};
 use zeroize::Zeroizing;
 
 use crate::key_permissions;
@@ -112,9 +113,7 @@ impl InputFile {
     }
 
     fn holds_key(self, bytes: &[u8]) -> bool {
-        const LABEL: &[u8] = b"PRIVATE KEY-----";
-        self == Self::Keys
-            || (self == Self::Pem && bytes.windows(LABEL.len()).any(|part| part == LABEL))
+        self == Self::Keys || (self == Self::Pem && pem::has_private_key(&text::lossy(bytes)))
     }
 
     /// Reads a text file: UTF-8 with or without a byte-order mark, or UTF-16 with one.
@@ -122,28 +121,18 @@ impl InputFile {
     /// # Errors
     /// As [`Self::read_bytes`], or `InvalidData` for another encoding.
     pub fn read_text(self, path: &Path) -> io::Result<String> {
-        let bytes = Zeroizing::new(self.read_bytes(path)?);
-        match bytes.as_slice() {
-            [0xFF, 0xFE, text @ ..] => decode_utf16(text, u16::from_le_bytes),
-            [0xFE, 0xFF, text @ ..] => decode_utf16(text, u16::from_be_bytes),
-            [0xEF, 0xBB, 0xBF, text @ ..] | text => self.decode_utf8(text),
+        let mut bytes = Zeroizing::new(self.read_bytes(path)?);
+        if self == Self::Calendar && text::encoding(&bytes).is_ascii_compatible() {
+            // An iCalendar file may fold a line inside a UTF-8 character.
+            *bytes = holidays::join_split_characters(&bytes);
         }
-    }
-
-    fn decode_utf8(self, bytes: &[u8]) -> io::Result<String> {
-        // An iCalendar file may fold a line inside a character.
-        let joined = (self == Self::Calendar).then(|| holidays::join_split_characters(bytes));
-        let bytes = joined.as_deref().unwrap_or(bytes);
-        match str::from_utf8(bytes) {
-            Ok(text) => Ok(text.to_owned()),
-            // The comments between PEM blocks can be in any encoding.
-            Err(_) if self == Self::Pem => Ok(String::from_utf8_lossy(bytes).into_owned()),
-            Err(error) => {
-                let valid = bytes.iter().take(error.valid_up_to());
-                let line = 1 + valid.filter(|byte| **byte == b'\n').count();
-                Err(wrong_encoding(&format!("line {line} is not valid UTF-8")))
-            }
-        }
+        let mut text = if self == Self::Pem {
+            text::lossy(&bytes)
+        } else {
+            text::decode(&bytes)
+                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?
+        };
+        Ok(std::mem::take(&mut text))
     }
 
     fn too_large(self) -> io::Error {
@@ -158,21 +147,6 @@ impl InputFile {
             format!("it is larger than {size}, the limit for {kind}; check the file name"),
         )
     }
-}
-
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> io::Result<String> {
-    let (pairs, rest) = bytes.as_chunks();
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    // A UTF-32 file can start with the same two bytes as UTF-16. It then decodes to text with NULs,
-    // so reject those.
-    text.ok()
-        .filter(|text| rest.is_empty() && !text.contains('\0'))
-        .ok_or_else(|| wrong_encoding("it is not valid UTF-16"))
-}
-
-fn wrong_encoding(problem: &str) -> io::Error {
-    let message = format!("{problem}; save the file as UTF-8");
-    io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
 /// Parses a TOML file that may name a key on a token.
@@ -261,8 +235,15 @@ mod tests {
     fn file_that_is_not_valid_unicode_is_rejected_with_the_line_number_unless_it_is_pem() {
         let latin1 = b"a = 1\n# Z\xfcrich\n";
         let error = read(InputFile::Profile, latin1).unwrap_err();
-        assert!(error.to_string().starts_with("line 2 is not"), "{error}");
+        assert!(
+            error
+                .to_string()
+                .starts_with("line 2: the text is not valid UTF-8"),
+            "{error}"
+        );
         assert!(read(InputFile::Pem, latin1).is_ok());
         assert!(read(InputFile::Profile, b"\xff\xfea\0b").is_err());
+        let unmarked = read(InputFile::Secret, b"p\0w\0").unwrap_err().to_string();
+        assert!(unmarked.contains("without a byte-order mark"), "{unmarked}");
     }
 }

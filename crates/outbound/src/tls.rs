@@ -9,6 +9,22 @@ use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureSc
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::TlsConnector;
 
+/// Reads the authorities of a PEM text, as the two arguments of [`tls_connector`].
+///
+/// # Errors
+/// The cause, if there is none or one of them is unusable.
+pub fn read_anchors(pem: &str) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), String> {
+    let certificates = decode::pem::certificates(pem)
+        .map_err(|error| format!("expected PEM certificates, but {error}"))?;
+    let mut roots = RootCertStore::empty();
+    for (der, number) in certificates.iter().zip(1_usize..) {
+        roots
+            .add(der.clone())
+            .map_err(|_| format!("certificate {number} is damaged, or not X.509"))?;
+    }
+    Ok((roots, certificates))
+}
+
 /// Builds a TLS client that trusts servers that chain to `roots`, or present one of `pinned`.
 ///
 /// # Errors

@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use decode::{pem, text};
 use futures::FutureExt as _;
 use futures::future::{Either, join, join_all, select};
 use outbound::http::HttpClient;
 use proto::operator::v1::{AnswerState, GetStatusResponse};
 use rustls::RootCertStore;
-use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::time::{sleep, timeout};
 use url::Host;
@@ -50,9 +50,9 @@ pub struct ClusterIdentity<'a> {
 /// A setting of the profile gives nothing to verify a server with.
 #[derive(Debug, thiserror::Error)]
 pub enum TrustError {
-    /// The file of this setting is of another kind.
-    #[error("the file in `{0}` holds no PEM certificate")]
-    NoCertificate(&'static str),
+    /// The file of this setting is damaged, or of another kind.
+    #[error("cannot use the file in `{0}`: {1}")]
+    Anchors(&'static str, String),
     /// The nodes' name is malformed.
     #[error("`server_name` is not a DNS name")]
     ServerName,
@@ -91,13 +91,13 @@ impl Prober {
         let name = ServerName::try_from(cluster.server_name.to_owned());
         let name = name.map_err(|_| TrustError::ServerName)?;
         let (roots, pinned) = match portal_ca {
-            Some(pem) => (roots("public.ca", pem)?, certificates(pem)),
+            Some(pem) => anchors("public.ca", pem)?,
             None => (system_roots(), Vec::new()),
         };
         let tls = outbound::tls::tls_connector(roots, pinned)?;
         Ok(Self {
             addresses: addresses.clone(),
-            nodes: NodeVerifier::new(cluster.id, name, self::roots("ca", cluster.ca)?)?,
+            nodes: NodeVerifier::new(cluster.id, name, anchors("ca", cluster.ca)?.0)?,
             http: HttpClient::new(tls, "public.ca in the profile", None),
         })
     }
@@ -185,25 +185,22 @@ impl Prober {
     }
 }
 
-fn certificates(pem: &str) -> Vec<CertificateDer<'static>> {
-    // The parser would skip a certificate after a byte-order mark, or without a newline before it.
-    let pem = pem.replace("-----BEGIN ", "\n-----BEGIN ");
-    let found = CertificateDer::pem_slice_iter(pem.as_bytes());
-    found.filter_map(Result::ok).collect()
-}
-
-fn roots(setting: &'static str, pem: &str) -> Result<RootCertStore, TrustError> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates(pem));
-    if roots.is_empty() {
-        return Err(TrustError::NoCertificate(setting));
-    }
-    Ok(roots)
+fn anchors(
+    setting: &'static str,
+    pem: &str,
+) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), TrustError> {
+    outbound::tls::read_anchors(pem).map_err(|cause| TrustError::Anchors(setting, cause))
 }
 
 /// The system's CAs, or the public ones where there are none, as in the container image.
 fn system_roots() -> RootCertStore {
-    let read = |path| roots("", &std::fs::read_to_string(path).ok()?).ok();
+    let read = |path: &str| {
+        let certificates = pem::certificates(&text::lossy(&std::fs::read(path).ok()?)).ok()?;
+        // A system's bundle may hold authorities that are too old for this TLS library.
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates);
+        (!roots.is_empty()).then_some(roots)
+    };
     let public = || webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect();
     let system = SYSTEM_BUNDLES.into_iter().find_map(read);
     system.unwrap_or_else(public)

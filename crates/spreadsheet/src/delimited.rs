@@ -20,7 +20,7 @@ pub(super) fn read<const N: usize>(
     layout: &Layout<N>,
     visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
 ) -> Result<Vec<Note>, ReadError> {
-    let mut notes = Vec::from_iter(lines.note());
+    let mut notes = Vec::new();
     let start = lines.by_ref().take(HEADER_SEARCH_ROWS);
     let start: Vec<Line> = start.collect::<Result<_, _>>()?;
     if start.len() < HEADER_SEARCH_ROWS && start.iter().all(|line| line.text.trim().is_empty()) {

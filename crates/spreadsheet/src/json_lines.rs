@@ -25,7 +25,7 @@ type Cell = (String, Result<String, &'static str>);
 /// Whether the first line of the file is an object that describes a row.
 #[must_use]
 pub fn is_json_lines(start: &[u8]) -> bool {
-    let (text, ..) = encoding_rs::UTF_8.decode(start);
+    let text = decode::text::lossy(start);
     let first = text.trim_start().split(['\n', '\r']).next();
     first
         .filter(|line| line.len() <= ROW_BYTES_MAX)
@@ -40,7 +40,7 @@ pub(super) fn read<const N: usize>(
     layout: &Layout<N>,
     visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
 ) -> Result<Vec<Note>, ReadError> {
-    let mut notes = Vec::from_iter(lines.note());
+    let mut notes = Vec::new();
     let (mut kept, mut columns, mut keys) = (Vec::new(), BTreeMap::new(), RawRow::default());
     for line in lines {
         let line = line?;

@@ -38,7 +38,7 @@ pub const PADDED_DIGITS_MAX: usize = 48;
 const ROW_BYTES_MAX: usize = 256 * 1024;
 /// The header must be among this many lines, or non-empty rows of a sheet.
 const HEADER_SEARCH_ROWS: usize = 100;
-/// The start of a file, from which its format and encoding are recognised.
+/// The start of a file, from which its format is recognised.
 const SAMPLE_BYTES: u64 = MIB;
 
 const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
@@ -101,7 +101,7 @@ impl OpenFile {
 }
 
 /// Passes each data row of a file to `visit`, and returns notes on skipped and doubtful parts.
-/// `encoding` applies to text that is not Unicode, and `sheet` to a workbook.
+/// `encoding` applies to text, and `sheet` to a workbook.
 ///
 /// # Errors
 /// If the file as a whole cannot be read, or `visit` fails.

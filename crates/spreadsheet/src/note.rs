@@ -10,8 +10,6 @@ const LONG_LIST_MAX: usize = 200;
 /// The subject of a note, for callers that explain it in another language.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NoteKind {
-    /// The file's own encoding overrides the requested one.
-    EncodingOverridden,
     /// The workbook has several sheets. The first item is the one that was read.
     SheetChosen,
     /// Rows above the header were skipped.
@@ -122,9 +120,6 @@ impl fmt::Display for Note {
             format!("warning: {column} on {lines} {fault}; compare it with the source")
         };
         let text = match self.kind {
-            NoteKind::EncodingOverridden => {
-                format!("the text is {list}, so --encoding was not applied")
-            }
             NoteKind::SheetChosen => {
                 let read = self.items.first().map_or("", String::as_str);
                 let others = list.get(read.len()..).unwrap_or_default();

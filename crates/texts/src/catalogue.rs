@@ -68,7 +68,7 @@ pub(crate) fn is_right_to_left(tag: &str) -> bool {
         .is_ok_and(|tag| tag.character_direction() == CharacterDirection::RTL)
 }
 
-/// Reads a file as UTF-8 with Unix line ends.
+/// Reads a text file, and gives it Unix line ends.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     // Opening a pipe would wait for ever.
@@ -85,23 +85,14 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
     if bytes.len() > FILE_BYTES_MAX {
         return Err("a catalogue may have at most 1 MiB".to_owned());
     }
-    let not_text = |offset| {
-        format!(
-            "line {}: not UTF-8 text; save the file as UTF-8",
-            line_at(&bytes, offset)
-        )
-    };
-    let text = str::from_utf8(&bytes).map_err(|error| not_text(error.valid_up_to()))?;
+    let text = decode::text::decode(&bytes).map_err(|error| error.to_string())?;
     if let Some(offset) = text.find(|c: char| c.is_control() && !"\r\n\t".contains(c)) {
         return Err(format!(
-            "line {}: a control character; remove it, or save the file as UTF-8",
-            line_at(&bytes, offset)
+            "line {}: a control character; remove it",
+            line_at(text.as_bytes(), offset)
         ));
     }
-    Ok(text
-        .trim_start_matches('\u{feff}')
-        .replace("\r\n", "\n")
-        .replace('\r', "\n"))
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 fn line_at(bytes: &[u8], offset: usize) -> usize {

@@ -76,7 +76,7 @@ fn broken_catalogue_is_refused_with_its_file_and_line() {
             "expected `id = text`",
         ),
         (b"common-show =", "is empty"),
-        (b"common-show = \xe9", "not UTF-8"),
+        (b"common-show = \xe9", "not valid UTF-8"),
         (b"language-name = G", "defined twice"),
         (
             b"common-wait-seconds = { $n }",

@@ -102,7 +102,8 @@ fn ascii_digit(c: char) -> Option<char> {
 }
 
 /// Whether `c` is an invisible format character, as often found in pasted text.
-fn is_invisible(c: char) -> bool {
+#[must_use]
+pub fn is_invisible(c: char) -> bool {
     matches!(
         c,
         '\u{ad}'

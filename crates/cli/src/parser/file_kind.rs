@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use consensus::storage::{export, image};
+use decode::pem::{self, Kind};
 use evidence::export::{access_report, joined};
-use zeroize::Zeroizing;
 
 /// A kind of tidemark's own files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,12 +69,12 @@ impl FileKind {
         if let Some((kind, _)) = by_first_bytes.into_iter().find(|(_, is_match)| *is_match) {
             return Some(kind);
         }
-        let text = Zeroizing::new(String::from_utf8_lossy(head).into_owned());
-        let text = text.trim_start_matches('\u{feff}').trim();
+        let text = decode::text::lossy(head);
+        let text = text.trim();
         if text.starts_with('{') {
             return Self::from_json(text);
         }
-        if text.starts_with("-----BEGIN ") {
+        if text.starts_with("-----") {
             return Self::from_pem(text);
         }
         let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/".contains(&byte);
@@ -106,14 +106,14 @@ impl FileKind {
 
     /// A file with blocks of several kinds has none.
     fn from_pem(text: &str) -> Option<Self> {
-        let labels = text
-            .lines()
-            .filter_map(|line| line.strip_prefix("-----BEGIN "));
-        let mut kinds = labels.map(|label| match label.trim_end().trim_end_matches('-') {
-            "CERTIFICATE" => Some(Self::Certificate),
-            label if label.ends_with("CERTIFICATE REQUEST") => Some(Self::CertificateRequest),
-            label if label.ends_with("PRIVATE KEY") => Some(Self::PrivateKey),
-            _ => None,
+        let mut kinds = pem::kinds(text).map(|kind| {
+            if kind == Kind::Certificate {
+                Some(Self::Certificate)
+            } else if kind == Kind::Request {
+                Some(Self::CertificateRequest)
+            } else {
+                kind.is_private_key().then_some(Self::PrivateKey)
+            }
         });
         let first = kinds.next()?;
         first.filter(|_| kinds.all(|kind| kind == first))

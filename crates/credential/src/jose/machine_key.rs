@@ -24,6 +24,11 @@ pub enum KeyError {
         "a PEM public key that starts with -----BEGIN PUBLIC KEY-----, a PEM certificate or a JWK"
     )]
     Unreadable,
+    /// The text is PEM, but cannot be read in full.
+    #[error(
+        "a whole key or certificate, such as one from -----BEGIN PUBLIC KEY----- to its END line, but {0}"
+    )]
+    Pem(decode::pem::Error),
     /// The text holds several keys.
     #[error("one key, but this text has several")]
     Several,
@@ -37,7 +42,7 @@ pub enum KeyError {
 /// # Errors
 /// If the text holds a private key, an unsupported key, several keys or none.
 pub fn read(text: &str) -> Result<PublicKey, KeyError> {
-    let text = text.trim_start_matches('\u{feff}').trim();
+    let text = typed_text::trim(text);
     let words: Vec<_> = text.split_whitespace().collect();
     if words.join(" ").contains("PRIVATE KEY") || text.contains("Private-Lines:") {
         return Err(KeyError::Private);
@@ -47,11 +52,13 @@ pub fn read(text: &str) -> Result<PublicKey, KeyError> {
     } else if text.starts_with('{') {
         keys_in_json(text)
     } else {
-        keys_in_pem(&rewrap(text))
+        keys_in_pem(text)
     };
     let keys = keys.map_err(|error| {
         if error == Error::PrivateKey {
             KeyError::Private
+        } else if let Error::Pem(cause) = error {
+            KeyError::Pem(cause)
         } else {
             KeyError::Unreadable
         }
@@ -64,19 +71,6 @@ pub fn read(text: &str) -> Result<PublicKey, KeyError> {
         [_] => Err(KeyError::Unsupported),
         _ => Err(KeyError::Several),
     }
-}
-
-/// Restores PEM's lines. Mail and chat programs indent them, or join them into one.
-fn rewrap(text: &str) -> String {
-    let lines = text.split("-----").map(|part| {
-        let words: Vec<_> = part.split_whitespace().collect();
-        if matches!(words.first(), Some(&("BEGIN" | "END"))) {
-            format!("-----{}-----\n", words.join(" "))
-        } else {
-            words.concat() + "\n"
-        }
-    });
-    lines.collect()
 }
 
 fn rsa_bits(key: &VerifyingKey) -> Option<usize> {

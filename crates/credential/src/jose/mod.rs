@@ -42,6 +42,9 @@ pub enum Error {
     /// The file holds no public key.
     #[error("expected a PEM public key or certificate, a JWK or a JWK Set")]
     NoPublicKey,
+    /// The file is PEM, but cannot be read in full.
+    #[error("expected a PEM public key or certificate, but {0}")]
+    Pem(decode::pem::Error),
     /// The file holds a private key.
     #[error(
         "the file holds a private key, which only the client may have; export the public key, for \

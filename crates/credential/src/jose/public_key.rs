@@ -1,9 +1,8 @@
 //! RSA, P-256 and Ed25519 public keys, as `SubjectPublicKeyInfo`, as JSON Web Keys and in clients' files.
 
 use data_encoding::BASE64URL_NOPAD;
+use decode::{pem, text};
 use ring::signature::{self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey};
-use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
 use serde_json::Value;
 
 use domain::sso::client::PublicKey;
@@ -169,11 +168,11 @@ pub fn check_public_key(key: &PublicKey) -> Result<(), Error> {
 /// # Errors
 /// If the file holds a private key, an unsupported key, or none.
 pub fn read_public_keys(file: &[u8]) -> Result<Vec<PublicKey>, Error> {
-    let text = String::from_utf8_lossy(file);
-    let text = text.trim_start_matches('\u{feff}').trim();
-    let keys = match text.starts_with('{') {
-        true => keys_in_json(text)?,
-        false => keys_in_pem(text)?,
+    let text = text::lossy(file);
+    let keys = if text.trim_start().starts_with('{') {
+        keys_in_json(&text)?
+    } else {
+        keys_in_pem(&text)?
     };
     if keys.is_empty() {
         return Err(Error::NoPublicKey);
@@ -203,20 +202,23 @@ pub(super) fn keys_in_json(text: &str) -> Result<Vec<Option<VerifyingKey>>, Erro
 }
 
 pub(super) fn keys_in_pem(text: &str) -> Result<Vec<Option<VerifyingKey>>, Error> {
-    if text.contains("PRIVATE KEY-----") {
+    if pem::has_private_key(text) {
         return Err(Error::PrivateKey);
     }
-    let keys = SubjectPublicKeyInfoDer::pem_slice_iter(text.as_bytes());
-    let keys: Vec<_> = keys
-        .collect::<Result<_, _>>()
-        .map_err(|_| Error::NoPublicKey)?;
+    let (keys, chain) = pem::public_keys(text).map_err(|error| {
+        if error.is_other_format() {
+            Error::NoPublicKey
+        } else {
+            Error::Pem(error)
+        }
+    })?;
     let mut keys: Vec<_> = keys
         .iter()
         .map(|key| VerifyingKey::from_spki(key))
         .collect();
     // Only the first certificate is the client's. The rest of a chain belongs to its authorities.
-    if let Ok(der) = CertificateDer::from_pem_slice(text.as_bytes()) {
-        let parsed = certificate::parse(&der).ok();
+    if let Some(der) = chain.first() {
+        let parsed = certificate::parse(der).ok();
         keys.push(parsed.and_then(|one| VerifyingKey::from_spki(one.public_key().raw)));
     }
     Ok(keys)

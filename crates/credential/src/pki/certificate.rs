@@ -5,11 +5,10 @@
 use std::fmt;
 use std::str::FromStr;
 
+use decode::pem;
 use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::{self, PemObject};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
-use zeroize::Zeroizing;
 
 use domain::UnixMs;
 use domain::primitives::id::{
@@ -35,7 +34,7 @@ pub enum Error {
     TooLarge,
     /// The text is not a list of PEM certificates.
     #[error("expected PEM certificates, but {0}")]
-    Pem(PemProblem),
+    Pem(pem::Error),
     /// The certificate has no URI, or more than one.
     #[error("the certificate must have exactly one URI {SCHEME}<cluster>/<role>/<id>")]
     Uri,
@@ -48,59 +47,6 @@ pub enum Error {
     /// The id in the URI is invalid.
     #[error("the certificate's URI: {0}")]
     Id(#[from] id::Malformed),
-}
-
-/// Why a text lacks the expected PEM block. It never quotes the text, which may hold a key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum PemProblem {
-    /// There is no text.
-    #[error("the file is empty")]
-    Empty,
-    /// There is no PEM block.
-    #[error(
-        "the file is not PEM; convert DER with `openssl x509`, `openssl req` or `openssl pkey`, \
-         and PKCS #12 with `openssl pkcs12`"
-    )]
-    NotPem,
-    /// A block does not end.
-    #[error("the file is truncated: a PEM block has no END line; copy it again")]
-    Truncated,
-    /// A block has an invalid first line, or invalid Base64.
-    #[error("a PEM block is damaged; copy the file again")]
-    Damaged,
-    /// A PKCS #7 container, in which many CAs deliver a chain.
-    #[error("the file is PKCS #7; convert it with `openssl pkcs7 -print_certs -in FILE`")]
-    Pkcs7,
-    /// The blocks are of another kind.
-    #[error("the file holds {0}")]
-    OtherKind(&'static str),
-}
-
-impl PemProblem {
-    /// Explains the parser's error for this text.
-    pub(crate) fn from_error(text: &str, error: &pem::Error) -> Self {
-        const KINDS: [(&str, &str); 6] = [
-            ("BEGIN CERTIFICATE-----", "a certificate"),
-            ("REQUEST-----", "a certificate request"),
-            ("PRIVATE KEY-----", "a private key"),
-            ("PUBLIC KEY-----", "a public key"),
-            ("CRL-----", "a revocation list"),
-            ("-----BEGIN ", "another kind of PEM block"),
-        ];
-        let is_indented = |line: &str| line.find("-----BEGIN ").is_some_and(|column| column > 0);
-        if matches!(error, pem::Error::MissingSectionEnd { .. }) {
-            Self::Truncated
-        } else if !matches!(error, pem::Error::NoItemsFound) || text.lines().any(is_indented) {
-            Self::Damaged
-        } else if text.trim().is_empty() {
-            Self::Empty
-        } else if text.contains("-----BEGIN PKCS7-----") {
-            Self::Pkcs7
-        } else {
-            let kind = KINDS.into_iter().find(|(label, _)| text.contains(*label));
-            kind.map_or(Self::NotPem, |(_, kind)| Self::OtherKind(kind))
-        }
-    }
 }
 
 /// The role and id of a certificate's holder.
@@ -244,17 +190,7 @@ pub fn not_after(der: &[u8]) -> Result<UnixMs, Error> {
 /// # Errors
 /// [`Error::Pem`] if there is none, or a PEM block is damaged.
 pub fn from_pem(pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
-    // `cat` joins two lines if a file lacks its last newline, and keeps a byte-order mark. The
-    // parser would silently skip the next certificate. The text may also hold a private key.
-    let text = Zeroizing::new(pem.replace('\u{feff}', ""));
-    let text = Zeroizing::new(text.replace("----------BEGIN ", "-----\n-----BEGIN "));
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    let error = match read {
-        Ok(certificates) if !certificates.is_empty() => return Ok(certificates),
-        Ok(_) => pem::Error::NoItemsFound,
-        Err(error) => error,
-    };
-    Err(Error::Pem(PemProblem::from_error(&text, &error)))
+    pem::certificates(pem).map_err(Error::Pem)
 }
 
 /// The first certificate of a PEM text. Fails like [`from_pem`].
@@ -329,6 +265,6 @@ mod tests {
         assert_eq!(peer(&[0x30; 100]).err(), Some(Error::Unreadable));
         let large = vec![0x30; CERTIFICATE_BYTES_MAX + 1];
         assert_eq!(spki_fingerprint(&large).err(), Some(Error::TooLarge));
-        assert_eq!(from_pem("").err(), Some(Error::Pem(PemProblem::Empty)));
+        assert_eq!(from_pem("").err(), Some(Error::Pem(pem::Error::Empty)));
     }
 }

@@ -2,18 +2,18 @@
 //!
 //! rustls parses private keys, so every key that works for TLS can also sign here.
 
+use decode::pem;
 use rcgen::{KeyPair, PublicKeyData, SignatureAlgorithm, SubjectPublicKeyInfo};
 use rustls::SignatureScheme;
 use rustls::sign::{Signer, SigningKey};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateSigningRequestDer, PrivateKeyDer};
+use rustls_pki_types::PrivateKeyDer;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 use zeroize::Zeroizing;
 
 use domain::topology::cluster::KeyPin;
 
-use crate::pki::certificate::{self, CERTIFICATE_BYTES_MAX, PemProblem};
+use crate::pki::certificate::{self, CERTIFICATE_BYTES_MAX};
 
 /// The signature scheme for each kind of key. Each matches the algorithm that rcgen infers from
 /// such a key.
@@ -32,13 +32,10 @@ const RSA_EXPONENT_MIN: u64 = 65_537;
 pub enum Error {
     /// The text holds no private key.
     #[error("expected a PEM private key in PKCS #8, SEC1 or PKCS #1 format, but {0}")]
-    NoPrivateKey(PemProblem),
+    NoPrivateKey(pem::Error),
     /// The private key needs a passphrase.
-    #[error(
-        "the private key is encrypted; write an unencrypted copy with \
-         `openssl pkey -in FILE -out NEW`"
-    )]
-    Encrypted,
+    #[error(transparent)]
+    Encrypted(pem::Error),
     /// The key is damaged, or its algorithm or size is unsupported.
     #[error(
         "the key is damaged or of an unsupported type; use P-256, P-384, or RSA with 2048, 3072 \
@@ -47,7 +44,7 @@ pub enum Error {
     Unsupported,
     /// The text holds no certificate request.
     #[error("expected a PEM certificate request, but {0}")]
-    NoRequest(PemProblem),
+    NoRequest(pem::Error),
     /// The request is not valid PKCS #10.
     #[error("the certificate request is damaged, or larger than {CERTIFICATE_BYTES_MAX} bytes")]
     DamagedRequest,
@@ -100,10 +97,7 @@ impl PublicKey {
     /// # Errors
     /// If the request cannot be read or verified.
     pub fn from_request(pem: &str) -> Result<Self, Error> {
-        // Windows and Java write the older label.
-        let pem = pem.replace(" NEW CERTIFICATE REQUEST-", " CERTIFICATE REQUEST-");
-        let der = CertificateSigningRequestDer::from_pem_slice(pem.as_bytes())
-            .map_err(|error| Error::NoRequest(PemProblem::from_error(&pem, &error)))?;
+        let der = pem::request(pem).map_err(Error::NoRequest)?;
         if der.len() > CERTIFICATE_BYTES_MAX {
             return Err(Error::DamagedRequest);
         }
@@ -157,19 +151,17 @@ impl PublicKey {
     }
 }
 
-/// Decodes the first private key of a PEM text, without checking its type.
+/// Decodes the private key of a PEM text, without checking its type.
 ///
 /// # Errors
 /// If there is none, or it is encrypted.
 pub fn der_from_pem(pem: &str) -> Result<PrivateKeyDer<'static>, Error> {
-    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| {
-        if pem.contains("BEGIN ENCRYPTED PRIVATE KEY") || pem.contains("4,ENCRYPTED") {
-            return Error::Encrypted;
+    pem::private_key(pem).map_err(|error| {
+        if matches!(error, pem::Error::Encrypted(_)) {
+            Error::Encrypted(error)
+        } else {
+            Error::NoPrivateKey(error)
         }
-        if pem.contains("BEGIN OPENSSH PRIVATE KEY") {
-            return Error::NoPrivateKey(PemProblem::OtherKind("an OpenSSH key"));
-        }
-        Error::NoPrivateKey(PemProblem::from_error(pem, &error))
     })
 }
 
@@ -191,7 +183,7 @@ impl PrivateKey {
         Self::from_pem(&pem).map_err(|_| rcgen::Error::CouldNotParseKeyPair)
     }
 
-    /// Reads the first private key of a PEM text: PKCS #8, SEC1 or PKCS #1.
+    /// Reads the private key of a PEM text: PKCS #8, SEC1 or PKCS #1.
     ///
     /// # Errors
     /// If there is none, or its type is unsupported.

@@ -8,7 +8,7 @@ use domain::{ClusterId, Digest, NodeId, UnixMs};
 
 use super::authority::{self, Authority, Validity};
 use super::bundle::{Bundle, ChainEnd};
-use super::certificate::{self, Holder, PemProblem};
+use super::certificate::{self, Holder};
 use super::key::{Error, PrivateKey, PublicKey};
 use super::subject::Subject;
 use crate::approval;
@@ -113,8 +113,8 @@ fn csr_must_be_validly_self_signed_and_contributes_only_its_public_key() {
     let reversed: String = in_signature.chars().rev().collect();
     let altered = PublicKey::from_request(&request.replace(in_signature, &reversed));
     assert_eq!(altered, Err(Error::RequestSignature));
-    let wrong_kind = Error::NoRequest(PemProblem::OtherKind("a private key"));
-    assert_eq!(PublicKey::from_request(key.pem()), Err(wrong_kind));
+    let wrong_kind = PublicKey::from_request(key.pem()).unwrap_err().to_string();
+    assert!(wrong_kind.contains("holds a private key"), "{wrong_kind}");
     let older_label = request.replace("CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST");
     assert_eq!(PublicKey::from_request(&older_label), Ok(public));
 }
@@ -129,7 +129,6 @@ fn pem_errors_name_their_cause() {
         ("0\u{fffd}\u{1}".to_owned(), "is not PEM"),
         (pem[..pem.len() / 2].to_owned(), "is truncated"),
         (pem.replacen("MII", "M?I", 1), "is damaged"),
-        (format!("  {pem}"), "is damaged"),
         (relabelled("PKCS7"), "openssl pkcs7 -print_certs"),
         (relabelled("CERTIFICATE REQUEST"), "a certificate request"),
         (key.to_owned(), "holds a private key"),

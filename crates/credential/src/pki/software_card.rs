@@ -2,15 +2,14 @@
 
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use rustls_pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
 use domain::primitives::id::CardNumber;
 
 use crate::pki::authority::{Authority, Validity};
 use crate::pki::card::Challenge;
-use crate::pki::{authority, certificate};
+use crate::pki::{authority, certificate, key};
 
 /// An error from creating, loading or using a software card.
 #[derive(Debug, thiserror::Error)]
@@ -22,6 +21,9 @@ pub enum Error {
     #[error(transparent)]
     Certificate(#[from] certificate::Error),
     /// The private key cannot be read.
+    #[error(transparent)]
+    Pem(#[from] key::Error),
+    /// The private key is of another type.
     #[error("the card's key is not a P-256 key in PKCS #8 PEM format")]
     Key,
     /// Signing failed.
@@ -61,11 +63,11 @@ impl SoftwareCard {
     /// # Errors
     /// [`Error`] if a certificate or the key cannot be read.
     pub fn from_pem(pem: &str) -> Result<Self, Error> {
-        let key = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| Error::Key)?;
+        let key = Zeroizing::new(key::der_from_pem(pem)?);
         Ok(Self {
             key: EcdsaKeyPair::from_pkcs8(
                 &ECDSA_P256_SHA256_ASN1_SIGNING,
-                key.secret_pkcs8_der(),
+                key.secret_der(),
                 &SystemRandom::new(),
             )
             .map_err(|_| Error::Key)?,

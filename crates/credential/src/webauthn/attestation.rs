@@ -1,5 +1,6 @@
 //! Verifies `packed` attestation (WebAuthn §8.2), which proves a device's model.
 
+use decode::pem;
 use x509_cert::der::asn1::ObjectIdentifier;
 use x509_parser::x509::X509Version;
 
@@ -15,6 +16,8 @@ use crate::pki::x509::signature::SignatureError;
 
 const OBJECT_BYTES_MAX: usize = 32 * 1024;
 const CHAIN_MAX: usize = 8;
+/// `domain` finds the policy's anchors, and derives their ids, by exactly these lines.
+const ANCHOR_MARKERS: [&str; 2] = ["-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----"];
 /// `id-fido-gen-ce-aaguid`.
 const MODEL_EXTENSION: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.4.1.45724.1.1.4");
 /// The DER header of that extension's value: an OCTET STRING of 16 bytes.
@@ -129,7 +132,11 @@ pub(super) fn is_trusted(chain: &[ParsedCertificate], anchor: &str, now: UnixMs)
     let Some((leaf, intermediates)) = chain.split_first() else {
         return false;
     };
-    let anchors = read_anchor(anchor).unwrap_or_default();
+    // An older policy may have anything before the certificate.
+    let block = anchor
+        .rfind(ANCHOR_MARKERS[0])
+        .and_then(|at| anchor.get(at..));
+    let anchors = read_anchor(block.unwrap_or_default()).unwrap_or_default();
     let builder = PathBuilder {
         anchors: &anchors,
         intermediates,
@@ -142,27 +149,40 @@ pub(super) fn is_trusted(chain: &[ParsedCertificate], anchor: &str, now: UnixMs)
 /// intermediates or attestation certificates.
 ///
 /// # Errors
-/// [`Error::Anchor`].
+/// [`Error::Anchor`] or [`Error::AnchorPem`].
 pub fn check_anchor(pem: &str) -> Result<(), Error> {
-    read_anchor(pem).map(drop).map_err(Error::Anchor)
+    read_anchor(pem).map(drop)
 }
 
-fn read_anchor(pem: &str) -> Result<Vec<ParsedCertificate>, &'static str> {
+fn read_anchor(pem: &str) -> Result<Vec<ParsedCertificate>, Error> {
     // The policy is stored in clear.
-    if pem.contains("PRIVATE KEY-----") {
-        return Err("contains a private key; paste only the certificate");
+    if pem::has_private_key(pem) {
+        return Err(Error::Anchor(
+            "contains a private key; paste only the certificate",
+        ));
     }
-    // Text that is pasted into TOML is often indented.
-    let lines: Vec<&str> = pem.lines().map(typed_text::trim).collect();
-    let all = certificate::from_pem(&lines.join("\n"))
-        .map_err(|_| "is not a PEM certificate; paste its text, from the BEGIN to the END line")?;
+    let all = pem::certificates(pem).map_err(|error| {
+        if error.is_other_format() {
+            Error::Anchor(
+                "is not a PEM certificate; paste its text, from the BEGIN to the END line",
+            )
+        } else {
+            Error::AnchorPem(error)
+        }
+    })?;
+    if ANCHOR_MARKERS.map(|marker| pem.matches(marker).count()) != [all.len(); 2] {
+        return Err(Error::Anchor(
+            "has unusual BEGIN or END lines; paste it as `openssl x509 -in FILE` prints it",
+        ));
+    }
     let mut anchors = Vec::new();
     for der in &all {
-        let anchor = ParsedCertificate::parse(der).ok_or("is damaged; copy it again")?;
+        let anchor =
+            ParsedCertificate::parse(der).ok_or(Error::Anchor("is damaged; copy it again"))?;
         if !anchor.key.is_supported() {
-            return Err(
+            return Err(Error::Anchor(
                 "needs a key of RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519",
-            );
+            ));
         }
         anchors.push(anchor);
     }

@@ -292,11 +292,14 @@ fn anchor_may_be_pasted_with_crlf_blank_lines_indentation_or_other_certificates(
 fn anchor_that_is_no_certificate_or_holds_a_private_key_is_refused() {
     let root = Certified::authority("root", None);
     let damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----";
+    // The policy would hold this one, but never trust it.
+    let relabelled = root.pem.replace("CERTIFICATE", "X509 CERTIFICATE");
     let with_key = format!("{}{}", root.pem, root.key.serialize_pem());
     for (text, cause) in [
         ("", "not a PEM certificate"),
         ("/etc/tidemark/vendor.pem", "not a PEM certificate"),
-        (&root.pem[..100], "not a PEM certificate"),
+        (&root.pem[..100], "has no END line"),
+        (relabelled.as_str(), "unusual BEGIN or END lines"),
         (damaged, "damaged"),
         (with_key.as_str(), "private key"),
     ] {

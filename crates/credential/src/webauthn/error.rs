@@ -51,6 +51,9 @@ pub enum Error {
     /// An attestation anchor cannot be used.
     #[error("the attestation anchor {0}")]
     Anchor(&'static str),
+    /// An attestation anchor is PEM, but cannot be read in full.
+    #[error("the attestation anchor must hold whole certificates, but {0}")]
+    AnchorPem(decode::pem::Error),
     /// The system's random number generator failed.
     #[error("the software passkey could not generate a key or a signature")]
     Software,

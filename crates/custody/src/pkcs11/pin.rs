@@ -16,17 +16,16 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
     File::open(path)
         .and_then(|file| file.take(BYTES_MAX.into()).read_to_end(&mut bytes))
         .map_err(|error| Error::NoPin(format!("cannot read {}: {error}", path.display())))?;
-    let text = std::str::from_utf8(&bytes).unwrap_or_default();
-    let pin = text
-        .trim_start_matches('\u{feff}')
-        .trim_end_matches(['\r', '\n']);
+    let text = decode::text::decode(&bytes)
+        .map_err(|error| Error::NoPin(format!("cannot read {}: {error}", path.display())))?;
+    let pin = text.trim_end_matches(['\r', '\n']);
     if pin.trim().is_empty()
         || pin.contains(char::is_control)
         || bytes.len() == usize::from(BYTES_MAX)
     {
         let path = path.display();
         return Err(Error::NoPin(format!(
-            "{path} must hold only the PIN, as one line of UTF-8"
+            "{path} must hold only the PIN, on one line"
         )));
     }
     Ok(Zeroizing::new(pin.to_owned()))
@@ -54,6 +53,8 @@ mod tests {
         ] {
             assert_eq!(*from_bytes(text.as_bytes()).unwrap(), "0471", "{text:?}");
         }
+        let utf16 = b"\xff\xfe0\x004\x007\x001\x00\r\0\n\0";
+        assert_eq!(*from_bytes(utf16).unwrap(), "0471");
         assert_eq!(
             *from_bytes(" user:pä ß \n".as_bytes()).unwrap(),
             " user:pä ß "
@@ -68,16 +69,20 @@ mod tests {
             b" \n",
             b"# the PIN\n0471\n",
             b"0471\t\n",
-            b"0471\xe4",
-            b"\xff\xfe0\x004\x007\x001\x00",
-            b"0\x004\x007\x001\x00",
             long.as_bytes(),
         ] {
             let error = from_bytes(bytes).unwrap_err().to_string();
             assert!(
-                error.ends_with("must hold only the PIN, as one line of UTF-8"),
+                error.ends_with("must hold only the PIN, on one line"),
                 "{error}"
             );
+        }
+        for (bytes, cause) in [
+            (b"0471\xe4".as_slice(), "not valid UTF-8"),
+            (b"0\x004\x007\x001\x00", "without a byte-order mark"),
+        ] {
+            let error = from_bytes(bytes).unwrap_err().to_string();
+            assert!(error.contains(cause), "{error}");
         }
         let folder = tempfile::tempdir().unwrap();
         let missing = read(&folder.path().join("pin")).unwrap_err();

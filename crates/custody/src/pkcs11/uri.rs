@@ -30,7 +30,7 @@ impl Uri {
     /// Whether a text is meant as a URI, valid or not.
     #[must_use]
     pub fn has_scheme(text: &str) -> bool {
-        let start = trim(text).get(..SCHEME.len());
+        let start = text.trim().get(..SCHEME.len());
         start.is_some_and(|start| start.eq_ignore_ascii_case(SCHEME))
     }
 
@@ -97,10 +97,6 @@ fn path(bytes: &[u8]) -> &Path {
     Path::new(OsStr::from_bytes(bytes))
 }
 
-fn trim(text: &str) -> &str {
-    text.trim_start_matches('\u{feff}').trim()
-}
-
 impl FromStr for Uri {
     type Err = Error;
 
@@ -110,7 +106,8 @@ impl FromStr for Uri {
         if text.to_ascii_lowercase().contains("pin-value") {
             return invalid("pin-value would expose the PIN; put it in a file, and use pin-source");
         }
-        let Some(rest) = trim(text)
+        let Some(rest) = text
+            .trim()
             .get(SCHEME.len()..)
             .filter(|_| Self::has_scheme(text))
         else {
@@ -181,7 +178,7 @@ mod tests {
     fn a_uri_reads_the_same_however_it_was_typed_or_saved() {
         for text in [
             PLAIN.to_owned(),
-            format!("\u{feff} {PLAIN} \r\n\r\n"),
+            format!(" {PLAIN} \r\n\r\n"),
             PLAIN.replace("%20", " "),
             PLAIN.replace("pkcs11:token", "PKCS11:Token"),
             PLAIN.replace(';', ";\n  "),

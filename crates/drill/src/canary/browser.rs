@@ -11,8 +11,6 @@ use http::{Request, StatusCode};
 use input::file::InputFile;
 use outbound::http::{Error as HttpError, HttpClient, Response};
 use rustls::RootCertStore;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use url::{Host, Url, form_urlencoded};
 
 use super::secrets::Credentials;
@@ -55,19 +53,17 @@ impl DrillPortal {
 
     /// Trusts the certificates in `anchors`, or else the public authorities.
     pub(crate) fn new(url: &Url, anchors: Option<&Path>) -> Result<Self, Failure> {
-        let (mut roots, mut pinned) = (RootCertStore::empty(), Vec::new());
-        if let Some(path) = anchors {
-            let pem = InputFile::Pem.read_bytes(path);
+        let (roots, pinned) = if let Some(path) = anchors {
+            let pem = InputFile::Pem.read_text(path);
             let pem = pem.map_err(|error| file_failure("read", path, &error))?;
-            pinned.extend(CertificateDer::pem_slice_iter(&pem).flatten());
-            roots.add_parsable_certificates(pinned.iter().cloned());
-            if roots.is_empty() {
-                let what = format!("{} holds no PEM certificate", path.display());
-                return Err(Failure::pre_check(what).next("give --via-ca the portal's CA"));
-            }
+            outbound::tls::read_anchors(&pem).map_err(|cause| {
+                Failure::pre_check(format!("cannot use {}: {cause}", path.display()))
+                    .next("give --via-ca the portal's CA")
+            })?
         } else {
-            roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-        }
+            let public = webpki_roots::TLS_SERVER_ROOTS.iter().cloned();
+            (RootCertStore::from_iter(public), Vec::new())
+        };
         let tls = outbound::tls::tls_connector(roots, pinned)
             .map_err(|error| Failure::internal(format!("cannot set up TLS: {error}")))?;
         Ok(Self {

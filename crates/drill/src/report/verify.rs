@@ -150,7 +150,7 @@ fn check_file_kind(path: &Path, has_key: bool) -> Result<(), Failure> {
             ),
         };
     }
-    let head = String::from_utf8_lossy(&head);
+    let head = decode::text::lossy(&head);
     let advice = || bundle_advice(path.parent().unwrap_or(path));
     if head.contains(Assessment::SCHEMA) {
         let exit = if has_key {
@@ -258,7 +258,7 @@ mod tests {
         let path = folder.path().join("ca.pem");
         let refusal = || read_anchors("--node-ca", Some(&path)).unwrap_err();
         assert!(refusal().what.starts_with("cannot read"), "{}", refusal());
-        let block = |kind| format!("-----BEGIN {kind}-----\nAAAA\n-----END {kind}-----\n");
+        let block = |kind| format!("-----BEGIN {kind}-----\nMAA=\n-----END {kind}-----\n");
         for (text, cause) in [
             (String::new(), "the file is empty"),
             ("text".to_owned(), "not PEM"),

@@ -320,15 +320,11 @@ fn check_structure(text: &str) -> Result<(), ReadError> {
 
 /// Returns the file's realm, or its list of at least one.
 fn parse(file: OpenFile) -> Result<Vec<Realm>, ReadError> {
-    check_structure(&encoding_rs::UTF_8.decode(file.start()).0)?;
-    let bytes = Zeroizing::new(file.into_bytes()?);
-    let (text, _, is_damaged) = encoding_rs::UTF_8.decode(&bytes);
-    if is_damaged {
-        return Err(ReadError::new(
-            "the JSON is neither UTF-8 nor UTF-16",
-            EXPORT_AGAIN,
-        ));
-    }
+    check_structure(&decode::text::lossy(file.start()))?;
+    let text = decode::text::decode(&Zeroizing::new(file.into_bytes()?)).map_err(|error| {
+        let line = u32::try_from(error.line).unwrap_or(u32::MAX);
+        ReadError::new(error.fault.to_string(), EXPORT_AGAIN).at(line)
+    })?;
     check_structure(&text)?;
     let is_list = text.trim_start().starts_with('[');
     let realms: Result<Vec<Realm>, _> = if is_list {

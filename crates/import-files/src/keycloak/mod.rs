@@ -119,7 +119,7 @@ pub(super) fn is_json(start: &[u8]) -> bool {
     if ::spreadsheet::is_json_lines(start) {
         return false;
     }
-    let (text, ..) = encoding_rs::UTF_8.decode(start);
+    let text = decode::text::lossy(start);
     let mut marks = text.chars().filter(|c| !c.is_whitespace());
     matches!(
         (marks.next(), marks.next()),

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use client::Endpoint;
+use decode::pem;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig};
-use rustls_pki_types::pem::{self, PemObject as _};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use rustls_pki_types::CertificateDer;
 use serde::Deserialize;
 use texts::ENGLISH;
 
@@ -125,28 +125,10 @@ pub(super) fn certificates(
     setting: &'static str,
     path: &Path,
 ) -> Result<Vec<CertificateDer<'static>>, ConfigError> {
-    let text = input::read(setting, path)?;
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-    let problem = match chain {
-        Ok(chain) if !chain.is_empty() => return Ok(chain),
-        Ok(_) => pem_problem("certificate", &pem::Error::NoItemsFound),
-        Err(error) => pem_problem("certificate", &error),
-    };
-    Err(ConfigError::in_file(setting, path, problem))
-}
-
-/// The parser's own messages are not used, because they can quote a line of a key.
-fn pem_problem(kind: &str, error: &pem::Error) -> String {
-    let cause = if matches!(error, pem::Error::NoItemsFound) {
-        return format!("no PEM {kind}");
-    } else if matches!(error, pem::Error::MissingSectionEnd { .. }) {
-        "an END line is missing"
-    } else if matches!(error, pem::Error::IllegalSectionStart { .. }) {
-        "a BEGIN line is malformed"
-    } else {
-        "its text is not base64"
-    };
-    format!("the PEM {kind} is damaged: {cause}")
+    pem::certificates(&input::read_pem(setting, path)?).map_err(|error| {
+        let why = format!("expected PEM certificates, but {error}");
+        ConfigError::in_file(setting, path, why)
+    })
 }
 
 fn tls_problem(error: &rustls::Error) -> String {
@@ -167,12 +149,8 @@ fn server_config(
     clients: Arc<dyn ClientCertVerifier>,
 ) -> Result<Arc<ServerConfig>, ConfigError> {
     let chain = certificates(cert_setting, cert_path)?;
-    let text = input::read_text(key_setting, key_path)?;
-    let key = PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| {
-        let why = match text.contains("ENCRYPTED") {
-            true => "the key is encrypted; decrypt it with `openssl pkey`".to_owned(),
-            false => pem_problem("private key", &error),
-        };
+    let key = pem::private_key(&input::read_pem(key_setting, key_path)?).map_err(|error| {
+        let why = format!("expected a usable PEM private key, but {error}");
         ConfigError::in_file(key_setting, key_path, why)
     })?;
     let mut config = tls_provider::server()

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
+use decode::text;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
@@ -50,10 +51,16 @@ pub(super) fn read_text(
     setting: &'static str,
     path: &Path,
 ) -> Result<Zeroizing<String>, ConfigError> {
-    let text = String::from_utf8(read(setting, path)?);
-    let text = text
-        .map_err(|error| ConfigError::in_file(setting, path, format!("not UTF-8 text: {error}")))?;
-    Ok(Zeroizing::new(text))
+    let bytes = Zeroizing::new(read(setting, path)?);
+    text::decode(&bytes).map_err(|error| ConfigError::in_file(setting, path, error))
+}
+
+/// Reads a file for `decode::pem`, which reports any fault in the text's blocks.
+pub(super) fn read_pem(
+    setting: &'static str,
+    path: &Path,
+) -> Result<Zeroizing<String>, ConfigError> {
+    Ok(text::lossy(&Zeroizing::new(read(setting, path)?)))
 }
 
 /// Parses a TOML file. An error gives the line's number but not its text, in case the path names a

@@ -108,7 +108,7 @@ pub(super) fn script_certificate(
 pub(super) fn prober(setting: &'static str, path: &Path) -> Result<Prober, ConfigError> {
     let profile = Profile::read(setting, path)?;
     let folder = path.parent().unwrap_or(Path::new(""));
-    let read = |file: &PathBuf| input::read_text(setting, &folder.join(file));
+    let read = |file: &PathBuf| input::read_pem(setting, &folder.join(file));
     if profile.cluster.is_empty() && profile.public.balancers.is_some() {
         let problem = "public.balancers needs `cluster`, the cluster's UUID";
         return Err(ConfigError::in_file(setting, path, problem));
@@ -141,9 +141,9 @@ impl Profile {
         address: fn(&Node) -> &str,
     ) -> Result<Vec<Endpoint>, ConfigError> {
         let folder = path.parent().unwrap_or(Path::new(""));
-        let ca = input::read_text("profile", &folder.join(&self.ca))?;
-        let cert = input::read_text(setting, &folder.join(&identity.cert))?;
-        let key = input::read_text(setting, &folder.join(&identity.key))?;
+        let ca = input::read_pem("profile", &folder.join(&self.ca))?;
+        let cert = input::read_pem(setting, &folder.join(&identity.cert))?;
+        let key = input::read_pem(setting, &folder.join(&identity.key))?;
         let tls = Tls::from_pem(&ca, &cert, &key, &self.server_name);
         let nodes = self.node.iter();
         let endpoints = nodes.map(|node| tls.endpoint(node.id, &node.centre, address(node)));

@@ -239,24 +239,32 @@ fn an_unusable_tls_file_is_reported_with_its_cause() {
     let folder = tempfile::tempdir().unwrap();
     let pem =
         |kind: &str, text: &str| format!("-----BEGIN {kind}-----\n{text}\n-----END {kind}-----\n");
-    let cert = pem("CERTIFICATE", "AAAA");
+    let cert = pem("CERTIFICATE", "MAA=");
     for (cert, key, cause) in [
-        (String::new(), String::new(), "no PEM certificate"),
+        (
+            String::new(),
+            String::new(),
+            "certificates, but the file is empty",
+        ),
         (pem("CERTIFICATE", "!!!!"), String::new(), "not base64"),
         (
             cert.replace("-----END CERTIFICATE-----", ""),
             String::new(),
-            "END line is missing",
-        ),
-        (cert.clone(), String::new(), "no PEM private key"),
-        (
-            cert.clone(),
-            pem("ENCRYPTED PRIVATE KEY", "AAAA"),
-            "the key is encrypted",
+            "has no END line",
         ),
         (
             cert.clone(),
-            pem("PRIVATE KEY", "AAAA"),
+            String::new(),
+            "private key, but the file is empty",
+        ),
+        (
+            cert.clone(),
+            pem("ENCRYPTED PRIVATE KEY", "MAA="),
+            "the private key is encrypted",
+        ),
+        (
+            cert.clone(),
+            pem("PRIVATE KEY", "MAA="),
             "failed to parse private key",
         ),
     ] {
@@ -265,5 +273,25 @@ fn an_unusable_tls_file_is_reported_with_its_cause() {
         let tls: file::TlsSection = toml::from_str("cert = 'cert'\nkey = 'key'").unwrap();
         let error = tls.load(folder.path()).unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn settings_and_joined_certificates_are_read_whole_from_utf8_and_utf16() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("file");
+    let save = |text: &str, is_utf16: bool| {
+        let marked = format!("\u{feff}{text}");
+        let utf16 = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
+        let bytes = if is_utf16 { utf16 } else { marked.into_bytes() };
+        std::fs::write(&path, bytes).unwrap();
+    };
+    let cert = "-----BEGIN CERTIFICATE-----\r\nMAA=\r\n-----END CERTIFICATE-----";
+    for is_utf16 in [false, true] {
+        save("name = '港'\r\n", is_utf16);
+        let table: toml::Table = input::read_toml("--config", &path).unwrap();
+        assert_eq!(table.get("name"), Some(&"港".into()));
+        save(&format!("{cert}{cert}\r\n\u{feff}{cert}"), is_utf16);
+        assert_eq!(file::certificates("tls.cert", &path).unwrap().len(), 3);
     }
 }

@@ -7,10 +7,10 @@
 use std::sync::Arc;
 
 use credential::pki::card::Anchors;
+use credential::pki::{certificate, key};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, ServerConfig, SignatureScheme};
@@ -21,11 +21,10 @@ pub(crate) fn server_config(
     key: &str,
     anchors: &Anchors,
 ) -> Result<ServerConfig, String> {
-    let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<Vec<_>, _>>();
-    let chain = chain.ok().filter(|chain| !chain.is_empty());
-    let chain = chain.ok_or("card_login.certificate is not a list of PEM certificates")?;
-    let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
-        .map_err(|_| "card_login.private_key is not an unencrypted PEM private key")?;
+    let chain = certificate::from_pem(chain)
+        .map_err(|error| format!("cannot use card_login.certificate: {error}"))?;
+    let key = key::der_from_pem(key)
+        .map_err(|error| format!("cannot use card_login.private_key: {error}"))?;
     let names = anchors.subject_names().into_iter();
     let verifier = PossessionVerifier {
         issuers: names.map(DistinguishedName::from).collect(),

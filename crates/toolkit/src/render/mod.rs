@@ -242,13 +242,14 @@ fn prompt(question: &str) -> Option<String> {
 /// Reads a line from stdin, without its line ending. Spaces stay: a password may have them.
 /// Returns `None` at the end of the input, or if the line is too long or not UTF-8.
 pub fn read_line() -> Option<String> {
-    let mut line = String::new();
+    let mut bytes = zeroize::Zeroizing::new(Vec::new());
     let read = io::stdin()
         .lock()
         .take(LINE_BYTES_MAX)
-        .read_line(&mut line)
+        .read_until(b'\n', &mut bytes)
         .ok()?;
-    line.truncate(line.trim_end_matches(['\r', '\n']).len());
+    let text = decode::text::decode(&bytes).ok()?;
+    let line = text.trim_end_matches(['\r', '\n']).to_owned();
     (read > 0 && (read as u64) < LINE_BYTES_MAX).then_some(line)
 }
 

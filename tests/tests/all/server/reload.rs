@@ -115,7 +115,7 @@ async fn failed_certificate_reload_names_the_bad_file_and_changes_nothing() {
     };
 
     let anchor = other.certificate_pem();
-    let damaged = format!("{anchor}-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n");
+    let damaged = format!("{anchor}-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----\n");
     for (name, text) in [
         ("anchors/cards.pem", ""),
         ("anchors/front.pem", &anchor[..anchor.len() / 2]),

@@ -3,6 +3,7 @@
 mod advice;
 mod catalogues;
 mod layout;
+mod readers;
 mod reasons;
 mod sentences;
 
@@ -33,9 +34,10 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 13] = [
 /// The workspace crates on which each crate may depend.
 const LAYERS: &[(&str, &[&str])] = &[
     ("domain", &["set-hash", "witness-rules"]),
-    ("credential", &["typed-text", "domain"]),
-    ("custody", &["credential", "supervisor"]),
+    ("credential", &["decode", "typed-text", "domain"]),
+    ("custody", &["decode", "credential", "supervisor"]),
     ("boxed", &[]),
+    ("decode", &["typed-text"]),
     ("set-hash", &[]),
     (
         "import-terms",
@@ -45,6 +47,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "import-files",
         &[
+            "decode",
             "typed-text",
             "credential",
             "domain",
@@ -62,18 +65,25 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("witness-rules", &[]),
     ("listen", &[]),
     ("supervisor", &[]),
-    ("texts", &[]),
+    ("texts", &["decode"]),
     ("testkit", &[]),
     ("tls-provider", &[]),
-    ("outbound", &["tls-provider"]),
-    ("reachability", &["outbound", "proto", "tls-provider"]),
-    ("input", &["holidays", "domain", "credential", "custody"]),
-    ("client", &["proto"]),
-    ("spreadsheet", &["typed-text"]),
+    ("outbound", &["decode", "tls-provider"]),
+    (
+        "reachability",
+        &["decode", "outbound", "proto", "tls-provider"],
+    ),
+    (
+        "input",
+        &["decode", "holidays", "domain", "credential", "custody"],
+    ),
+    ("client", &["decode", "proto"]),
+    ("spreadsheet", &["decode", "typed-text"]),
     ("people-table", &["spreadsheet", "typed-text"]),
     (
         "portal",
         &[
+            "decode",
             "client",
             "typed-text",
             "listen",
@@ -93,6 +103,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "decode",
             "import-terms",
             "typed-text",
             "holidays",
@@ -115,6 +126,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "toolkit",
         &[
+            "decode",
             "domain",
             "credential",
             "custody",
@@ -129,6 +141,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "drill",
         &[
+            "decode",
             "import-terms",
             "import-files",
             "domain",
@@ -145,6 +158,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "decode",
             "import-terms",
             "typed-text",
             "import-files",

@@ -166,7 +166,10 @@ fn a_balancer_must_lead_to_a_serving_node_of_this_cluster() {
     set_public(&cluster, &format!("{table}\nca = \"profile.toml\""));
     let (code, text) = cluster.operator(&["status"]);
     assert_eq!(code, PRE_CHECK, "{text}");
-    assert!(text.contains("`public.ca` holds no PEM"), "{text}");
+    assert!(
+        text.contains("`public.ca`: expected PEM certificates"),
+        "{text}"
+    );
     assert!(!text.contains("no node responds"), "{text}");
 }
 

@@ -10,8 +10,7 @@ mod signer;
 
 use std::borrow::Cow;
 
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
+use decode::{pem, text};
 
 use domain::UnixMs;
 use domain::auth::card::CardRejection;
@@ -38,6 +37,15 @@ pub enum Error {
     /// The file is not a revocation list.
     #[error("the file is not a revocation list in DER or PEM")]
     Unreadable,
+    /// The file is PEM, but cannot be read in full.
+    #[error("expected a PEM revocation list, but {0}")]
+    Pem(pem::Error),
+    /// The certificate with this number, among those in the list's file, cannot be read.
+    #[error("certificate {0} in the list's file is damaged, or not X.509")]
+    AppendedCertificate(usize),
+    /// The list's file holds too many certificates.
+    #[error("the file holds more than {CHAIN_MAX} certificates; keep only the signer's chain")]
+    TooManyCertificates,
     /// The file holds more than one list.
     #[error("the file holds several revocation lists; set each from a file of its own")]
     SeveralLists,
@@ -124,19 +132,22 @@ fn split_file(file: &[u8]) -> Result<(Cow<'_, [u8]>, Vec<ParsedCertificate>), Er
     if SignedData::parse(file).is_some() {
         return Ok((Cow::Borrowed(file), Vec::new()));
     }
-    // Windows tools start a text file with a byte order mark.
-    let file = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file);
-    let mut lists = CertificateRevocationListDer::pem_slice_iter(file);
-    let list = lists.next().and_then(Result::ok).ok_or(Error::Unreadable)?;
-    if lists.next().is_some_and(|second| second.is_ok()) {
-        return Err(Error::SeveralLists);
+    let (list, chain) = pem::revocation_list(&text::lossy(file)).map_err(|error| {
+        if error.is_other_format() {
+            Error::Unreadable
+        } else if matches!(error, pem::Error::Several(_)) {
+            Error::SeveralLists
+        } else {
+            Error::Pem(error)
+        }
+    })?;
+    if chain.len() > CHAIN_MAX {
+        return Err(Error::TooManyCertificates);
     }
-    let mut intermediates = Vec::new();
-    for der in CertificateDer::pem_slice_iter(file).take(CHAIN_MAX) {
-        intermediates.extend(ParsedCertificate::parse(
-            &der.map_err(|_| Error::Unreadable)?,
-        ));
-    }
+    let intermediates = chain.iter().zip(1..).map(|(der, number)| {
+        ParsedCertificate::parse(der).ok_or(Error::AppendedCertificate(number))
+    });
+    let intermediates = intermediates.collect::<Result<_, _>>()?;
     Ok((Cow::Owned(list.to_vec()), intermediates))
 }
 
@@ -231,14 +242,36 @@ mod tests {
         let anchors = authority.certificate_pem();
         for text in [
             "",
-            "-----BEGIN X509 CRL-----\nMA==\n-----END X509 CRL-----\n",
-            anchors,
+            "-----BEGIN X509 CRL-----\nMAA=\n-----END X509 CRL-----\n",
         ] {
             let refused = read(text.as_bytes(), anchors);
             assert_eq!(refused, Err(Error::Unreadable), "{text}");
         }
         let large = vec![0x30; LIST_BYTES_MAX + 1];
         assert_eq!(read(&large, anchors), Err(Error::TooLarge));
+    }
+
+    #[test]
+    fn no_certificate_beside_a_crl_is_skipped() {
+        let root = Authority::create_root("test root CA", VALIDITY).unwrap();
+        let issuing = root.create_intermediate("test card CA", VALIDITY).unwrap();
+        let (anchors, own) = (root.certificate_pem(), issuing.certificate_pem());
+        let pem = issuing.revoke(7, &[serial(&[5])], DAY).unwrap();
+        let joined = format!("\u{feff}{}\u{feff}{own}", pem.trim_end());
+        let utf16: Vec<u8> = joined.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for file in [joined.as_bytes(), &utf16] {
+            assert_eq!(read(file, anchors).unwrap().serials, [serial(&[5])]);
+        }
+        let empty = "-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----\n";
+        for (file, cause) in [
+            (own.to_owned(), "holds a certificate"),
+            (format!("{pem}{own}{}", own.split_at(99).0), "PEM block 3"),
+            (format!("{pem}{own}{empty}"), "certificate 2 in the list's"),
+            (format!("{pem}{}", own.repeat(CHAIN_MAX + 1)), "more than"),
+        ] {
+            let error = read(file.as_bytes(), anchors).unwrap_err().to_string();
+            assert!(error.contains(cause), "{cause}: {error}");
+        }
     }
 
     #[test]
@@ -254,8 +287,7 @@ mod tests {
         fn crl_with_a_flipped_bit_is_rejected_or_parses_to_the_same_content(at in 0_usize..300, bit in 0_u8..8) {
             let authority = Authority::create("test card CA", VALIDITY).unwrap();
             let pem = authority.revoke(7, &[serial(&[5])], DAY).unwrap();
-            let der = rustls_pki_types::CertificateRevocationListDer::from_pem_slice(pem.as_bytes());
-            let mut der = der.unwrap().as_ref().to_vec();
+            let mut der = pem::revocation_list(&pem).unwrap().0.to_vec();
             let before = read(&der, authority.certificate_pem()).unwrap();
             let at = at % der.len();
             if let Some(byte) = der.get_mut(at) {

@@ -100,7 +100,6 @@ impl Timetable {
     /// Every problem found: a heading with the wrong weekday (R13), unknown or missing fields,
     /// sessions that overlap or close before they open, and duplicate ids.
     pub fn parse(text: &str) -> Result<Self, Vec<Problem>> {
-        let text = text.trim_start_matches('\u{feff}');
         let table: Table = text
             .parse()
             .map_err(|error: toml::de::Error| vec![syntax(text, &error)])?;

@@ -43,12 +43,9 @@ fn check_svg(bytes: &[u8]) -> Result<(), String> {
     if bytes.starts_with(b"\x1f\x8b") {
         return Err("it is compressed; save it as plain SVG".to_owned());
     }
-    // Browsers read UTF-16, and this parser does not.
-    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
-        return Ok(());
-    }
-    let text = String::from_utf8_lossy(bytes);
-    let text = text.trim_start_matches('\u{feff}');
+    // XML may declare a legacy encoding, and only the markup is checked.
+    let text = decode::text::lossy(bytes);
+    let text = text.as_str();
     let mut reader = NsReader::from_str(text);
     reader.config_mut().expand_empty_elements = true;
     let (mut depth, mut elements, mut has_doctype) = (0_usize, 0_usize, false);

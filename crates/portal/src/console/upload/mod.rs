@@ -437,8 +437,7 @@ pub(super) async fn preview(
 fn warning(t: &ConsoleTexts, note: &Note) -> Option<String> {
     let text = match note.kind {
         NoteKind::Dates if note.column == Some(subject::DATE_COLUMN) => return None,
-        NoteKind::EncodingOverridden
-        | NoteKind::SheetChosen
+        NoteKind::SheetChosen
         | NoteKind::ColumnSource
         | NoteKind::EmptyRows
         | NoteKind::RepeatedHeaders

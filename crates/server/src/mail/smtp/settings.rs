@@ -10,8 +10,7 @@ use outbound::http::HttpClient;
 use outbound::proxy::Proxy;
 use outbound::tls::tls_connector;
 use rustls::RootCertStore;
-use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, ServerName};
+use rustls_pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
@@ -148,21 +147,16 @@ fn read_login(
 
 /// Builds a TLS client that trusts the certificates in `anchors`, or else the public authorities.
 fn read_anchors(setting: &'static str, anchors: Option<&Path>) -> Result<TlsConnector, Error> {
-    let (mut roots, mut pinned) = (RootCertStore::empty(), Vec::new());
-    if let Some(path) = anchors {
-        let pem = read_file(setting, InputFile::Pem, path)?;
-        pinned.extend(CertificateDer::pem_slice_iter(pem.as_bytes()).filter_map(Result::ok));
-        roots.add_parsable_certificates(pinned.iter().cloned());
-        if roots.is_empty() {
-            return Err(Error::File {
-                setting,
-                path: path.to_owned(),
-                source: std::io::Error::other("the file holds no PEM certificate"),
-            });
-        }
-    } else {
-        roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-    }
+    let Some(path) = anchors else {
+        let public = RootCertStore::from_iter(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
+        return Ok(tls_connector(public, Vec::new())?);
+    };
+    let pem = read_file(setting, InputFile::Pem, path)?;
+    let (roots, pinned) = outbound::tls::read_anchors(&pem).map_err(|cause| Error::File {
+        setting,
+        path: path.to_owned(),
+        source: std::io::Error::other(cause),
+    })?;
     Ok(tls_connector(roots, pinned)?)
 }
 

@@ -62,6 +62,8 @@ impl Credentials {
         let key_pem = Zeroizing::new(read(&config.private_key)?);
         let key =
             key::der_from_pem(&key_pem).map_err(|error| unusable(&config.private_key, error))?;
+        let key_pem = decode::pem::standard_private_key(&key_pem)
+            .map_err(|error| unusable(&config.private_key, error))?;
         let peer_anchors = read_anchors(&config.anchors.peer)?;
         // An intermediate among the anchors satisfies this node and its peers. Clients may trust
         // only the root, so they need it in the handshake.
@@ -78,6 +80,12 @@ impl Credentials {
             let mut roots = RootCertStore::empty();
             let (_, skipped_anchors) =
                 roots.add_parsable_certificates(anchors.certificates().iter().cloned());
+            if skipped_anchors > 0 {
+                tracing::warn!(
+                    file = %path.display(),
+                    "{skipped_anchors} of its certificates are damaged, and are not trusted"
+                );
+            }
             let roots = Arc::new(roots);
             let verifier = WebPkiClientVerifier::builder_with_provider(
                 Arc::clone(&roots),

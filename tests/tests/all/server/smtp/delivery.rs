@@ -471,7 +471,7 @@ async fn invalid_settings_are_rejected_with_a_specific_error() {
         ),
         (
             refusal(|it| it.anchors.clone_from(&it.password_file)),
-            "no PEM certificate",
+            "the file is not PEM",
         ),
         (
             refusal(|it| it.password_file = Some(PathBuf::from("/dev/zero"))),

@@ -83,8 +83,8 @@ pub struct Import {
     /// The participants, as CSV or .xlsx. Columns: participant,name.
     #[arg(long, value_name = "FILE")]
     pub participants: Option<PathBuf>,
-    /// The encoding of text files that are not UTF-8 or UTF-16: big5, gb18030, windows-1252 and
-    /// others.
+    /// The encoding of both text files, unless they are UTF-8 or have a byte-order mark: big5,
+    /// gb18030, windows-1252, utf-16le and others.
     #[arg(long, value_name = "NAME", value_parser = import_files::spreadsheet::parse_encoding)]
     pub encoding: Option<&'static encoding_rs::Encoding>,
     /// The sheet with the accounts, if the workbook has several candidates.
@@ -107,7 +107,7 @@ pub struct Import {
 pub struct ImportRoles {
     /// The roles, as CSV or .xlsx. Columns: user_id,role. A role is APPLICATION/ROLE.
     pub file: PathBuf,
-    /// The encoding of a text file that is not UTF-8 or UTF-16.
+    /// The encoding of a text file that is not UTF-8 and has no byte-order mark.
     #[arg(long, value_name = "NAME", value_parser = import_files::spreadsheet::parse_encoding)]
     pub encoding: Option<&'static encoding_rs::Encoding>,
     /// The sheet with the roles, if the workbook has several candidates.

@@ -107,16 +107,16 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
 
 /// Reads a token from a prompt or stdin, and returns its digest. The token itself is never sent.
 async fn typed_digest(output: Output) -> Result<String, Failure> {
-    let text = Zeroizing::new(if std::io::stdin().is_terminal() {
-        crate::commands::interrupt::ask_hidden(output, "The token:").await?
+    let text = if std::io::stdin().is_terminal() {
+        Zeroizing::new(crate::commands::interrupt::ask_hidden(output, "The token:").await?)
     } else {
-        let mut text = String::new();
+        let mut bytes = Zeroizing::new(Vec::new());
         let mut input = std::io::stdin().lock().take(TYPED_BYTES_MAX);
         input
-            .read_to_string(&mut text)
-            .map_err(|error| Failure::usage(format!("cannot read the token: {error}")))?;
-        text
-    });
+            .read_to_end(&mut bytes)
+            .and_then(|_| decode::text::decode(&bytes).map_err(std::io::Error::other))
+            .map_err(|error| Failure::usage(format!("cannot read the token: {error}")))?
+    };
     let token = credential::secret::Token::parse(text.trim())
         .map_err(|wrong| Failure::usage(format!("the input is not a token: it {wrong}")))?;
     Ok(token.digest().to_string())

@@ -4,7 +4,6 @@ use std::io::Read;
 use std::path::Path;
 
 use credential::pki::card::CardIdentity;
-use credential::pki::certificate;
 
 use crate::exit::{Failure, file_failure};
 use crate::render::Output;
@@ -46,13 +45,12 @@ fn first_certificate(path: &Path) -> Result<Vec<u8>, Failure> {
         );
         return Err(Failure::pre_check(what).next("give a file with the card's certificate"));
     }
-    let text = String::from_utf8_lossy(&bytes);
-    if !text.contains("-----BEGIN ") {
-        return Ok(bytes);
+    match decode::pem::certificates(&decode::text::lossy(&bytes)) {
+        Ok(chain) => Ok(chain.first().map_or_else(Vec::new, |der| der.to_vec())),
+        Err(error) if error.is_other_format() => Ok(bytes),
+        Err(error) => {
+            let what = format!("{} is not an X.509 certificate: {error}", path.display());
+            Err(Failure::pre_check(what).next("export the card's authentication certificate"))
+        }
     }
-    let chain = certificate::from_pem(&text).map_err(|error| {
-        let what = format!("{} is not an X.509 certificate: {error}", path.display());
-        Failure::pre_check(what).next("export the card's authentication certificate")
-    })?;
-    Ok(chain.first().map_or_else(Vec::new, |der| der.to_vec()))
 }

@@ -14,8 +14,6 @@ use server::config::address::Host;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::ports::Target;
 use crate::bootstrap::certificates::{CERTIFICATE_DAYS, Ca, CaRole, not_made, valid_for};
@@ -48,11 +46,11 @@ impl Https {
         let issued = ca.issue(&subject, None, valid_for(CERTIFICATE_DAYS, now));
         let issued = issued.map_err(not_made)?;
         let config = issued.key_and_certificate().and_then(|(key, certificate)| {
-            let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).ok()?;
-            let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).ok()?;
+            let key = decode::pem::private_key(key).ok()?;
+            let chain = decode::pem::certificates(certificate).ok()?;
             tls_provider::server()
                 .with_no_client_auth()
-                .with_single_cert(vec![certificate], key)
+                .with_single_cert(chain, key)
                 .ok()
         });
         let unusable = || Failure::internal("cannot use the portal's new certificate");

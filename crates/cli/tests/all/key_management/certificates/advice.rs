@@ -135,6 +135,27 @@ fn a_missing_intermediate_never_locks_clients_out_of_a_running_node() {
 }
 
 #[test]
+fn nodes_and_operators_connect_with_pem_files_that_are_one_line_of_utf16() {
+    let mut cluster = with_generated_cas();
+    for file in [
+        "nodes/1/node.pem",
+        "nodes/1/node.key",
+        "nodes/1/anchors/peer.pem",
+        "nodes/1/anchors/operator.pem",
+        "operators/alice.pem",
+        "operators/alice.key",
+        "ca/peer.pem",
+    ] {
+        let path = cluster.path(file);
+        let text = format!("\u{feff}  {}", read(&path).replace('\n', " "));
+        let bytes = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+        fs::write(&path, bytes).unwrap();
+    }
+    cluster.spawn(&NODES);
+    wait_until_healthy(&cluster, PROFILE);
+}
+
+#[test]
 fn an_unusable_file_is_named_with_the_cause() {
     let (cluster, other) = (with_generated_cas(), with_generated_cas());
     let text = |path: &str| read(cluster.path(path));
