@@ -4,6 +4,7 @@ mod advice;
 mod catalogues;
 mod layout;
 mod old_rules;
+mod readers;
 mod reasons;
 mod sentences;
 
@@ -34,9 +35,10 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 13] = [
 /// The workspace crates on which each crate may depend.
 const LAYERS: &[(&str, &[&str])] = &[
     ("domain", &["set-hash", "witness-rules"]),
-    ("credential", &["typed-text", "domain"]),
-    ("custody", &["credential", "supervisor"]),
+    ("credential", &["decode", "typed-text", "domain"]),
+    ("custody", &["decode", "credential", "supervisor"]),
     ("boxed", &[]),
+    ("decode", &["typed-text"]),
     ("set-hash", &[]),
     (
         "import-terms",
@@ -46,6 +48,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "import-files",
         &[
+            "decode",
             "typed-text",
             "credential",
             "domain",
@@ -63,18 +66,25 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("witness-rules", &[]),
     ("listen", &[]),
     ("supervisor", &[]),
-    ("texts", &[]),
+    ("texts", &["decode"]),
     ("testkit", &[]),
     ("tls-provider", &[]),
-    ("outbound", &["tls-provider"]),
-    ("reachability", &["outbound", "proto", "tls-provider"]),
-    ("input", &["holidays", "domain", "credential", "custody"]),
-    ("client", &["proto"]),
-    ("spreadsheet", &["typed-text"]),
+    ("outbound", &["decode", "tls-provider"]),
+    (
+        "reachability",
+        &["decode", "outbound", "proto", "tls-provider"],
+    ),
+    (
+        "input",
+        &["decode", "holidays", "domain", "credential", "custody"],
+    ),
+    ("client", &["decode", "proto"]),
+    ("spreadsheet", &["decode", "typed-text"]),
     ("people-table", &["spreadsheet", "typed-text"]),
     (
         "portal",
         &[
+            "decode",
             "client",
             "typed-text",
             "listen",
@@ -94,6 +104,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "decode",
             "import-terms",
             "typed-text",
             "holidays",
@@ -116,6 +127,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "toolkit",
         &[
+            "decode",
             "domain",
             "credential",
             "custody",
@@ -130,6 +142,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "drill",
         &[
+            "decode",
             "import-terms",
             "import-files",
             "domain",
@@ -146,6 +159,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "decode",
             "import-terms",
             "typed-text",
             "import-files",
