@@ -1,4 +1,7 @@
 //! Splits an iCalendar file into properties and components (RFC 5545 §3.1 and §3.4).
+//!
+//! No library fits: `calcard` skips damaged lines, `icalendar` refuses joined files, and neither
+//! keeps the line numbers that each note and refusal needs.
 
 use super::{problem_at, shortened};
 use domain::schedule::calendar::Problem;
