@@ -1,9 +1,10 @@
-"""Tests the one-time codes, and that no script copies totp.py or local_cluster.py."""
+"""Tests the one-time codes, and that no script copies totp.py, mailed.py or local_cluster.py."""
 
 import re
 import unittest
 from pathlib import Path
 
+from mailed import codes_in
 from totp import CODE_STEP_SECONDS, decode_seed, one_time_code
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -32,6 +33,14 @@ class SharedModules(unittest.TestCase):
     def test_one_module_computes_codes(self) -> None:
         found = python_files_with(r"(?i)\bhmac\b.*sha1|\[-1\] *& *(15|0x0?f)\b|pyotp|oathtool")
         self.assertEqual(found, {"scripts/lib/totp.py"}, "import totp instead")
+
+    def test_a_code_is_read_from_folded_and_encoded_mail(self) -> None:
+        head = b"To:\r\n <lee@harbour.example>\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n"
+        self.assertEqual(codes_in(head + b"Code: 123=\r\n456\r\n"), {"lee@harbour.example": "123456"})
+        self.assertEqual(codes_in(head + b"Your password was changed.\r\n"), {})
+
+    def test_one_module_reads_mail(self) -> None:
+        self.assertEqual(python_files_with(r"\^(To|Code):|message_from_"), {"scripts/lib/mailed.py"}, "import mailed")
 
     def test_one_module_starts_nodes(self) -> None:
         # oci.py only writes the image's default command.

@@ -19,6 +19,7 @@ from pathlib import Path
 
 import grpc
 from local_cluster import LocalCluster, serve_arguments
+from mailed import codes_in
 from pool import Node, Pool, new_request_id
 from tidemark.account.v1 import account_pb2 as account
 from tidemark.auth.v1 import auth_service_pb2 as auth
@@ -120,8 +121,7 @@ class Cluster(LocalCluster):
         def code() -> str | None:
             with self._mail_lock:
                 for path in self.folder.glob("cluster/nodes/*/data/outbox/*.eml"):
-                    if mail := re.search(r"(?ms)^To: <?([^>\s]+).*^Code: (\S+)", path.read_text("utf-8")):
-                        self._codes[mail[1]] = mail[2]
+                    self._codes |= codes_in(path.read_bytes())
                     path.unlink()
                 return self._codes.pop(person.email, None)
 

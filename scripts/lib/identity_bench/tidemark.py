@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from local_cluster import serve_arguments
+from mailed import codes_in
 from totp import decode_seed
 
 from .processes import BenchError, run
@@ -130,7 +131,6 @@ class Tidemark(Provider):
                 raise BenchError(f"no activation code was mailed to {person.email}")
             time.sleep(0.002)
             for path in self.folder.glob("cluster/nodes/1/data/outbox/*.eml"):
-                if mail := re.search(r"(?ms)^To: <?([^>\s]+).*^Code: (\S+)", path.read_text("utf-8")):
-                    self.mailed_codes[mail[1]] = mail[2]
+                self.mailed_codes |= codes_in(path.read_bytes())
                 path.unlink()
         return self.mailed_codes.pop(person.email)

@@ -1,8 +1,5 @@
 """An SMTP relay with TLS, which keeps the codes that it receives."""
 
-import email
-import email.policy
-import re
 import socketserver
 import ssl
 import threading
@@ -11,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from identity_bench.processes import run
+from mailed import codes_in
 
 from .waiting import until
 
@@ -49,10 +47,7 @@ class Relay(socketserver.ThreadingTCPServer):
                 stream.sendall(b"221 closing\r\n" if line.startswith(b"QUIT") else b"250 ok\r\n")
 
     def keep(self, content: bytes) -> None:
-        message = email.message_from_bytes(content, policy=email.policy.default)
-        body = message.get_body(("plain",))
-        if body and (code := re.search(r"(?m)^Code: (\S+)", body.get_content())):
-            self.codes[message["To"].addresses[0].addr_spec] = code[1]
+        self.codes.update(codes_in(content))
 
     def code_for(self, address: str) -> str:
         return until(f"a code for {address}", lambda: self.codes.pop(address, None), 30)
