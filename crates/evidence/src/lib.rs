@@ -29,7 +29,6 @@ pub use proof::{Proof, Severity, Verdict};
 pub use verify::claims::{Basis, Claim};
 pub use verify::history;
 pub use verify::protection::RestoredProtection;
-pub use verify::recovery::duration;
 pub use verify::restore;
 pub use verify::signers::{Signer, Signers};
 pub use verify::timestamp::{Timestamp, TimestampStatus};

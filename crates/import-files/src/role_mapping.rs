@@ -63,12 +63,7 @@ impl Grant {
     /// The flag that maps it to `to`, quoted for a shell.
     pub(crate) fn flag(&self, to: &str) -> String {
         let value = format!("{}={to}", printable(&self.full_name()));
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@+".contains(c);
-        if value.chars().all(is_plain) {
-            format!("--map-role {value}")
-        } else {
-            format!("--map-role '{}'", value.replace('\'', r"'\''"))
-        }
+        format!("--map-role {}", printed_text::shell_word(&value))
     }
 }
 

@@ -1,5 +1,6 @@
-//! Reads and validates what people supply: files and e-mail addresses.
+//! Reads and validates what people supply: files and e-mail addresses. Also reads mail.
 
 pub mod email;
 pub mod file;
 pub mod key_permissions;
+pub mod mail;

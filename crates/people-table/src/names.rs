@@ -103,7 +103,8 @@ pub fn partner(column: &str) -> Option<&'static str> {
     }
 }
 
-/// Removes the apostrophe that Auth0 puts before every text, so that a spreadsheet does not run it.
+/// Removes the apostrophes that keep a spreadsheet from running a text. Auth0 puts one before every
+/// text, and our own files have one before each part that looks like a formula.
 ///
 /// A name such as `'t Hooft` has one of its own, so the row's ids and address must all show the
 /// guard. If they disagree, the address may be another mailbox, and the row gets a problem.
@@ -122,6 +123,9 @@ pub fn remove_apostrophes<const N: usize>(record: &mut Record<N>, layout: &Layou
             let text = "email: starts with an apostrophe, unlike the row's id or login name; \
                         remove it, or import the file as it was exported";
             record.problem.get_or_insert_with(|| text.to_owned());
+        }
+        for value in record.values.iter_mut().flatten() {
+            *value = spreadsheet::without_guards(value);
         }
     } else if marks.contains(&Some(true)) {
         let watched = record.watched.iter_mut().map(|cell| &mut cell.value);

@@ -1,4 +1,5 @@
-//! Reads a table from delimited text, JSON lines or an Excel workbook, also inside gzip.
+//! Reads a table from delimited text, JSON lines or an Excel workbook, also inside gzip, and
+//! writes CSV.
 //!
 //! Delimited text is streamed, and the others are held in memory. None needs seeking, so all may
 //! come from a pipe. The format is recognised by content, never by the file's name.
@@ -22,7 +23,7 @@ pub use json_lines::is_json_lines;
 pub use lines::parse_encoding;
 pub use note::{Note, NoteKind};
 pub use table::{Column, DATA_ROWS_MAX, Layout, Mapping, Record, WatchedCell};
-pub use write::{id_cell, text_cell};
+pub use write::{CsvCell, LineEnd, without_guards, write_csv_row};
 
 const MIB: u64 = 1024 * 1024;
 /// Largest file. A million accounts with password hashes take about 200 MiB, or 400 MiB in UTF-16.

@@ -23,23 +23,22 @@ pub struct Mail {
     pub id: String,
     /// Whether the mail is marked as part of a drill.
     pub drill: bool,
+    /// The one-time code, unless it is a notice.
+    pub code: Option<String>,
     /// The full text, including headers.
     pub text: String,
 }
 
 impl Mail {
     fn parse(node: u64, text: String) -> Self {
-        let header = |name: &str| {
-            let mut lines = text.lines();
-            let found = lines.find_map(|line| line.strip_prefix(name));
-            found.unwrap_or_default().trim().to_owned()
-        };
+        let mail = input::mail::Mail::parse(text.as_bytes()).unwrap();
         Self {
             node,
-            to: header("To:"),
-            kind: header("X-Tidemark-Kind:"),
-            id: header("Message-ID:"),
-            drill: header("X-Tidemark-Drill:") == "yes",
+            code: mail.code().map(str::to_owned),
+            to: mail.to,
+            kind: mail.kind,
+            id: mail.id,
+            drill: mail.is_drill,
             text,
         }
     }

@@ -199,12 +199,7 @@ pub(crate) fn read_folder_profile(dir: &Path) -> Result<Profile, Failure> {
 
 /// Formats a path for a suggested command, so that a shell reads it as one word.
 pub(crate) fn shell_word(path: &Path) -> String {
-    let text = path.display().to_string();
-    let is_plain = |letter: char| letter.is_alphanumeric() || "/._-+:@,=".contains(letter);
-    match text.chars().all(is_plain) {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
+    printed_text::shell_word(&path.display().to_string())
 }
 
 /// Reads the certificates of one of the institution's CAs.

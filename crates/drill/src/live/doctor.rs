@@ -51,14 +51,11 @@ pub(super) async fn check(runner: &mut Runner<'_>) -> Result<(), Failure> {
         let age = backup
             .verified_time
             .zip(status.clock_time)
-            .map(|(taken, now)| (now.seconds - taken.seconds) / 60);
+            .and_then(|(taken, now)| u64::try_from(now.seconds - taken.seconds).ok())
+            .map(|seconds| printed_text::duration(seconds.saturating_mul(1_000)));
         runner.note(match age {
-            Some(minutes @ 0..) => format!(
-                "the newest verified backup is {} h {} min old",
-                minutes / 60,
-                minutes % 60
-            ),
-            _ => "no node has verified a backup".to_owned(),
+            Some(age) => format!("the newest verified backup is {age} old"),
+            None => "no node has verified a backup".to_owned(),
         });
     }
     let blocker = status

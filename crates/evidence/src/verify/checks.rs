@@ -1,8 +1,9 @@
 //! The claims of the institution's own checks, which only the runner observed.
 
+use printed_text::duration;
+
 use super::claims::{Basis, Claim};
 use super::contents::one_line;
-use super::recovery::duration;
 use crate::proof::{Severity, Verdict};
 use crate::run::RunCheck;
 

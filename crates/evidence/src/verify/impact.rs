@@ -7,11 +7,12 @@ use domain::UnixMs;
 use domain::audit::outage::{OUTAGE_MS_MIN, OutageReason};
 use domain::audit::{Disruption, Kind, Row};
 use domain::schedule::session::{Phase, Plan};
+use printed_text::duration;
 use serde::Serialize;
 
 use super::contents::LocalTime;
 use super::extracts::AuditSummary;
-use super::recovery::{at_most, duration};
+use super::recovery::at_most;
 use super::unserved::{self, Unserved};
 use crate::bundle::{BundleSubject, ClusterFacts, Extract, ServiceFacts};
 use crate::detail::{is_step_of, served_until};

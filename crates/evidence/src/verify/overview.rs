@@ -6,10 +6,10 @@ use domain::audit::{Kind, Row};
 use domain::primitives::id::CANARY;
 use domain::removal::AccessTarget;
 use domain::schedule::session::{Ending, Plan};
+use printed_text::duration;
 
 use super::claims::{Claim, LOGINS, LossList};
 use super::contents::{LocalTime, one_line};
-use super::recovery::duration;
 use super::{Assessment, checks, repeats};
 use crate::bundle::BundleSubject;
 use crate::counted;

@@ -1,11 +1,11 @@
 //! Finds the end of a promotion's incident: the record that the secondary has caught up again.
 
 use domain::audit::Kind;
+use printed_text::duration;
 use serde::Serialize;
 
 use super::contents::LocalTime;
 use super::extracts::AuditSummary;
-use super::recovery::duration;
 use crate::detail::degraded_seconds;
 
 /// The return of the second centre after a promotion.

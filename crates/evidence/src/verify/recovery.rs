@@ -2,6 +2,7 @@
 
 use domain::UnixMs;
 use domain::audit::{Kind, Row};
+use printed_text::duration;
 use serde::Serialize;
 
 use super::claims::{Basis, Claim, LossList, found};
@@ -309,19 +310,4 @@ pub(crate) fn at_most(ms: u64) -> String {
     let unit_ms = if ms < 7_200_000 { 1_000 } else { 60_000 };
     let rounded = ms.div_ceil(unit_ms).saturating_mul(unit_ms);
     format!("at most {}", duration(rounded))
-}
-
-/// Formats a duration for people.
-#[must_use]
-pub fn duration(ms: u64) -> String {
-    match ms {
-        0 => "0 s".to_owned(),
-        1..1_000 => format!("{ms} ms"),
-        1_000..120_000 if ms.is_multiple_of(1_000) => format!("{} s", ms / 1_000),
-        1_000..120_000 => format!("{}.{} s", ms / 1_000, ms % 1_000 / 100),
-        120_000.. if ms.is_multiple_of(3_600_000) => format!("{} h", ms / 3_600_000),
-        120_000..7_200_000 if ms.is_multiple_of(60_000) => format!("{} min", ms / 60_000),
-        120_000..7_200_000 => format!("{} min {} s", ms / 60_000, ms % 60_000 / 1_000),
-        7_200_000.. => format!("{} h {} min", ms / 3_600_000, ms % 3_600_000 / 60_000),
-    }
 }

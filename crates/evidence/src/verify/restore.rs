@@ -3,11 +3,12 @@
 //! The cluster takes no part in such a drill, so every claim is the runner's word. The signature
 //! shows who submitted the record, and that nobody has changed it since.
 
+use printed_text::duration;
 use serde::Serialize;
 
 use super::claims::{Basis, Claim, LOGINS, found};
 use super::contents::{LocalTime, one_line};
-use super::recovery::{Objective, duration};
+use super::recovery::Objective;
 use super::{Assessment, checks};
 use crate::bundle::ClusterFacts;
 use crate::counted;

@@ -3,12 +3,12 @@
 use credential::timestamp::{inspect, verify};
 use data_encoding::{BASE64, HEXLOWER};
 use domain::UnixMs;
+use printed_text::duration;
 use rustls_pki_types::CertificateDer;
 use serde::Serialize;
 
 use super::claims::{Basis, Claim};
 use super::contents::{LocalTime, one_line};
-use super::recovery::duration;
 use crate::bundle::{ClusterFacts, Imprint, TimestampRecord};
 
 /// The largest difference between the authority's time and the node's that goes unmentioned.

@@ -10,6 +10,7 @@ use askama::Template;
 use domain::UnixMs;
 use domain::primitives::id::CANARY;
 use domain::primitives::text::is_misleading;
+use printed_text::duration;
 
 use self::chart::Chart;
 use crate::counted;
@@ -20,7 +21,7 @@ use crate::verify::Assessment;
 use crate::verify::claims::{Basis, Claim, LossList};
 use crate::verify::contents::{LocalTime, ParticipantRow, Participation};
 use crate::verify::impact::Impact;
-use crate::verify::recovery::{Objective, duration};
+use crate::verify::recovery::Objective;
 
 /// The most rows of a list of changes. `report.json` has all of them.
 const ROWS_MAX: usize = 100;

@@ -4,6 +4,7 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use proto::account::v1::Account;
 use proto::admin::v1::{AccountFilter, ListAccountsRequest};
+use spreadsheet::{CsvCell, LineEnd, write_csv_row};
 
 use crate::i18n::{ConsoleTexts, ListTexts};
 use crate::web::{Failure, Login, Visit, format};
@@ -78,25 +79,26 @@ impl FilterErrors {
 pub(super) struct Csv(String);
 
 impl Csv {
-    /// `headings` must need no quoting.
     pub(super) fn new(headings: &[&str]) -> Self {
         // Excel reads the file as UTF-8 only with a byte order mark.
-        Self(format!("\u{feff}{}\r\n", headings.join(",")))
+        let mut file = "\u{feff}".to_owned();
+        let headings = headings.iter().copied().map(CsvCell::Plain);
+        write_csv_row(&mut file, headings, LineEnd::CrLf);
+        Self(file)
     }
 
     /// Adds a row that starts with a user id.
     pub(super) fn push_user(&mut self, user_id: &str, cells: &[&str]) {
-        self.push_after(vec![spreadsheet::id_cell(user_id)], cells);
+        self.push_after(Some(CsvCell::Id(user_id)), cells);
     }
 
     pub(super) fn push(&mut self, cells: &[&str]) {
-        self.push_after(Vec::new(), cells);
+        self.push_after(None, cells);
     }
 
-    fn push_after(&mut self, mut row: Vec<String>, cells: &[&str]) {
-        row.extend(cells.iter().copied().map(spreadsheet::text_cell));
-        self.0 += &row.join(",");
-        self.0 += "\r\n";
+    fn push_after(&mut self, first: Option<CsvCell<'_>>, cells: &[&str]) {
+        let cells = cells.iter().copied().map(CsvCell::Quoted);
+        write_csv_row(&mut self.0, first.into_iter().chain(cells), LineEnd::CrLf);
     }
 
     pub(super) fn download(self, file_name: &str) -> Response {
@@ -159,11 +161,11 @@ mod tests {
     fn cells_stay_text() {
         let mut csv = Csv(String::new());
         csv.push(&["=1+1", "a,\"b\"", "陳"]);
-        csv.push_user("007", &["Bond"]);
+        csv.push_user("007", &["Ann;=1+1;Lee"]);
         csv.push_user("1\"&A1", &[]);
         let rows = [
             "\"'=1+1\",\"a,\"\"b\"\"\",\"陳\"",
-            r#""=""007""","Bond""#,
+            r#""=""007""","Ann;'=1+1;Lee""#,
             r#""1""&A1""#,
         ];
         assert_eq!(csv.0, rows.join("\r\n") + "\r\n");

@@ -5,6 +5,7 @@ use std::time::Duration;
 use askama::Template;
 use client::Endpoint;
 use jiff::tz::TimeZone;
+use printed_text::duration_rounded_up;
 use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::audit::v1::{
     GetHistoryRequest, GetHistoryResponse, HistoryEvent, HistoryKind, HistoryLoss, HistoryOutage,
@@ -102,17 +103,6 @@ fn render(
     section.render().unwrap_or_default()
 }
 
-/// Rounds up to a second, so that a bound stays a bound.
-fn duration(ms: u64) -> String {
-    let seconds = ms.div_ceil(1_000);
-    let (hours, minutes) = (seconds / 3_600, seconds % 3_600 / 60);
-    match seconds {
-        0..120 => format!("{seconds} s"),
-        120..3_600 => format!("{minutes} min {} s", seconds % 60),
-        3_600.. => format!("{hours} h {minutes} min {} s", seconds % 60),
-    }
-}
-
 pub(super) fn milliseconds(at: prost_types::Timestamp) -> u64 {
     let whole = at.seconds.saturating_mul(1_000);
     u64::try_from(whole.saturating_add(i64::from(at.nanos) / 1_000_000)).unwrap_or(0)
@@ -123,10 +113,14 @@ pub(super) fn outage_text(t: &StatusTexts, event: &HistoryEvent) -> String {
         (HistoryOutage::Unspecified, _) => format::NONE.to_owned(),
         (HistoryOutage::Unknown, _) => t.history_unknown.to_owned(),
         (HistoryOutage::Measured | HistoryOutage::AtMost, 0) => t.history_none.to_owned(),
-        (HistoryOutage::Measured, outage_ms) => duration(outage_ms),
-        (HistoryOutage::AtMost, outage_ms) => format!("≤ {}", duration(outage_ms)),
+        (HistoryOutage::Measured, outage_ms) => duration_rounded_up(outage_ms),
+        (HistoryOutage::AtMost, outage_ms) => format!("≤ {}", duration_rounded_up(outage_ms)),
         (HistoryOutage::Handovers, outage_ms) => {
-            format!("{} ({})", duration(outage_ms), t.history_handovers)
+            format!(
+                "{} ({})",
+                duration_rounded_up(outage_ms),
+                t.history_handovers
+            )
         }
     }
 }
@@ -147,7 +141,9 @@ fn row(t: &StatusTexts, zone: &TimeZone, event: &HistoryEvent) -> HistoryRow {
             HistoryKind::Unspecified => t.history_other,
         },
         lasted: match event.start_time.zip(event.end_time) {
-            Some((start, end)) => duration(milliseconds(end).saturating_sub(milliseconds(start))),
+            Some((start, end)) => {
+                duration_rounded_up(milliseconds(end).saturating_sub(milliseconds(start)))
+            }
             None if event.ongoing => t.history_ongoing.to_owned(),
             None if event.kind() == HistoryKind::Degraded => t.history_unknown.to_owned(),
             None => format::NONE.to_owned(),

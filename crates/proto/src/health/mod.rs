@@ -67,18 +67,11 @@ impl NextStep {
     /// The command as a line for a shell; empty if the step has none.
     #[must_use]
     pub fn command_line(&self) -> String {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:,=@+".contains(&byte);
-        let quote = |word: &String| {
-            if !word.is_empty() && word.bytes().all(is_plain) {
-                word.clone()
-            } else if word.bytes().all(|byte| is_plain(byte) || byte == b' ') {
-                format!("\"{word}\"")
-            } else {
-                format!("'{}'", word.replace('\'', "'\\''"))
-            }
-        };
-        let words: Vec<String> = self.command.iter().map(quote).collect();
-        words.join(" ")
+        let words = self
+            .command
+            .iter()
+            .map(|word| printed_text::shell_word(word));
+        Vec::from_iter(words).join(" ")
     }
 
     /// The whole step in one sentence. The fact to check always comes before the command.

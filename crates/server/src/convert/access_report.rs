@@ -1,11 +1,12 @@
 //! Writes the rows of an access report, for a node and for the offline command.
 
+use std::iter::repeat;
+
 use domain::audit::access::{AccountAccess, Origin};
 use domain::schedule::calendar::Zone;
-use evidence::export::access_report::{
-    COLUMNS, LOGIN_COLUMN, PERSON_COLUMNS, REVIEW_COLUMNS, padding,
-};
-use spreadsheet::{id_cell, text_cell};
+use evidence::export::access_report::{COLUMNS, LOGIN_COLUMN, PERSON_COLUMNS, REVIEW_COLUMNS};
+use spreadsheet::CsvCell::{self, Id, Plain, Quoted};
+use spreadsheet::{LineEnd, write_csv_row};
 
 /// The rows and columns of a report.
 #[derive(Debug, Clone, Copy)]
@@ -48,11 +49,13 @@ impl ReportLayout {
     #[must_use]
     pub fn heading(self, rows: &[(&str, String)]) -> String {
         let mut text = self.first_row();
-        let end = padding(&text);
-        text.extend(
-            rows.iter()
-                .map(|(kind, value)| format!("{kind},{}{end}", text_cell(value))),
-        );
+        let columns = text.split(',').count();
+        for (kind, value) in rows {
+            let cells = [Plain(kind), Quoted(value)]
+                .into_iter()
+                .chain(repeat(Plain("")));
+            write_csv_row(&mut text, cells.take(columns), LineEnd::CrLf);
+        }
         text
     }
 
@@ -60,38 +63,42 @@ impl ReportLayout {
     pub fn write(self, text: &mut String, access: &AccountAccess<'_>, zone: &Zone) {
         if self.by_person {
             write_person(text, access, zone, self);
-            text.push_str(&self.row_end(access, zone, "account", true));
         } else {
             write_facts(text, access, zone, self);
         }
     }
 
-    /// Returns the cells after the twelfth, and the line break.
-    fn row_end(
+    /// Appends a row: these twelve cells, and the extra columns.
+    fn write_row(
         self,
+        text: &mut String,
+        cells: [CsvCell<'_>; 12],
         access: &AccountAccess<'_>,
         zone: &Zone,
-        kind: &str,
         is_reviewed: bool,
-    ) -> String {
-        if self.extra == ExtraColumns::None {
-            return "\r\n".to_owned();
-        }
+    ) {
         let review = access.review.as_ref().filter(|_| is_reviewed);
-        let mut text = review.map_or_else(
-            || ",,,".to_owned(),
-            |one| {
-                let [maker, checker] =
-                    [&one.maker, &one.checker].map(|by| id_cell(&by.to_string()));
-                format!(",{},{maker},{checker}", zone.format(one.at))
-            },
-        );
-        if self.extra == ExtraColumns::ReviewAndLogin {
-            let at = access.account.last_login.filter(|_| kind == "account");
-            text.push(',');
-            text.extend(at.map(|at| zone.format(at)));
-        }
-        text + "\r\n"
+        let review = review.map(|one| {
+            [
+                zone.format(one.at),
+                one.maker.to_string(),
+                one.checker.to_string(),
+            ]
+        });
+        let [at, maker, checker] = review
+            .as_ref()
+            .map_or([Plain(""); 3], |[at, maker, checker]| {
+                [Plain(at), Id(maker), Id(checker)]
+            });
+        let is_account = matches!(cells, [Plain("account"), ..]);
+        let login = access.account.last_login.filter(|_| is_account);
+        let login = login.map(|at| zone.format(at)).unwrap_or_default();
+        let extra: &[CsvCell<'_>] = match self.extra {
+            ExtraColumns::None => &[],
+            ExtraColumns::Review => &[at, maker, checker],
+            ExtraColumns::ReviewAndLogin => &[at, maker, checker, Plain(&login)],
+        };
+        write_csv_row(text, cells.iter().chain(extra).copied(), LineEnd::CrLf);
     }
 }
 
@@ -104,25 +111,43 @@ fn leaving_date(access: &AccountAccess<'_>, zone: &Zone) -> Option<String> {
 /// Appends a row for each fact of one account, including its login names and its leaving date.
 fn write_facts(text: &mut String, access: &AccountAccess<'_>, zone: &Zone, layout: ReportLayout) {
     let (account, status) = (access.account, access.status);
-    let [id, firm] = [account.id.as_str(), account.participant.as_str()].map(id_cell);
-    let name = text_cell(&account.title);
     let mut write =
         |kind: &str, value: &str, blocked: &str, origin: Option<&Origin>, is_reviewed| {
             let origin = origin.map(|origin| {
-                let (since, by) = (zone.format(origin.at), &origin.authority);
-                let [maker, checkers] =
-                    [&by.requested_by, &by.approved_by.join("; ")].map(|who| id_cell(who));
-                format!(
-                    "{since},{maker},{checkers},{},{}",
-                    by.event, origin.sequence
-                )
+                let by = &origin.authority;
+                [
+                    zone.format(origin.at),
+                    by.requested_by.to_string(),
+                    by.approved_by.join("; "),
+                    by.event.to_string(),
+                    origin.sequence.to_string(),
+                ]
             });
-            let origin = origin.as_deref().unwrap_or(",unknown,unknown,,");
-            let value = text_cell(value);
-            let end = layout.row_end(access, zone, kind, is_reviewed);
-            text.push_str(&format!(
-                "{kind},{value},{id},{name},{firm},{status},{blocked},{origin}{end}"
-            ));
+            let [since, maker, checkers, event, record] = match &origin {
+                Some([since, maker, checkers, event, record]) => [
+                    Plain(since),
+                    Id(maker),
+                    Id(checkers),
+                    Plain(event),
+                    Plain(record),
+                ],
+                None => ["", "unknown", "unknown", "", ""].map(Plain),
+            };
+            let cells = [
+                Plain(kind),
+                Quoted(value),
+                Id(account.id.as_str()),
+                Quoted(&account.title),
+                Id(account.participant.as_str()),
+                Plain(status),
+                Plain(blocked),
+                since,
+                maker,
+                checkers,
+                event,
+                record,
+            ];
+            layout.write_row(text, cells, access, zone, is_reviewed);
         };
     for line in &access.lines {
         let blocked = line.blocked.unwrap_or_default();
@@ -145,7 +170,7 @@ fn write_facts(text: &mut String, access: &AccountAccess<'_>, zone: &Zone, layou
     }
 }
 
-/// Appends the first twelve cells of an account's single row.
+/// Appends an account's single row.
 fn write_person(text: &mut String, access: &AccountAccess<'_>, zone: &Zone, layout: ReportLayout) {
     let account = access.account;
     let lines = |kind: &'static str| access.lines.iter().filter(move |line| line.kind == kind);
@@ -160,22 +185,25 @@ fn write_person(text: &mut String, access: &AccountAccess<'_>, zone: &Zone, layo
                 .chain(is_new.then_some("not-reviewed"));
             marks.fold(line.value.clone(), |text, mark| format!("{text} ({mark})"))
         });
-        text_cell(&values.collect::<Vec<_>>().join("; "))
+        values.collect::<Vec<_>>().join("; ")
     };
     let since = lines("status").find_map(|line| line.origin.as_ref());
+    let since = since.map(|one| zone.format(one.at)).unwrap_or_default();
+    let [class, methods, roles] = ["account", "method", "role"].map(list);
+    let leaves = leaving_date(access, zone).unwrap_or_default();
     let cells = [
-        "account".to_owned(),
-        list("account"),
-        id_cell(account.id.as_str()),
-        text_cell(&account.title),
-        id_cell(account.participant.as_str()),
-        access.status.to_owned(),
-        since.map(|one| zone.format(one.at)).unwrap_or_default(),
-        list("method"),
-        list("role"),
-        text_cell(account.login_name().unwrap_or_default()),
-        text_cell(account.second_login_name().unwrap_or_default()),
-        leaving_date(access, zone).unwrap_or_default(),
+        Plain("account"),
+        Quoted(&class),
+        Id(account.id.as_str()),
+        Quoted(&account.title),
+        Id(account.participant.as_str()),
+        Plain(access.status),
+        Plain(&since),
+        Quoted(&methods),
+        Quoted(&roles),
+        Quoted(account.login_name().unwrap_or_default()),
+        Quoted(account.second_login_name().unwrap_or_default()),
+        Plain(&leaves),
     ];
-    text.push_str(&cells.join(","));
+    layout.write_row(text, cells, access, zone, true);
 }

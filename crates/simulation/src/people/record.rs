@@ -171,15 +171,10 @@ impl PeopleRecord {
 
     /// Receives a mail from a node, and stores its code.
     pub(crate) fn receive_mail(&mut self, mail: &str) {
-        let after = |name: &str| {
-            let mut lines = mail.lines();
-            let found = lines.find_map(|line| line.strip_prefix(name));
-            found.map(|rest| rest.trim().to_owned())
-        };
-        if let (Some(to), Some(kind), Some(code)) =
-            (after("To:"), after("X-Tidemark-Kind:"), after("Code:"))
+        if let Some(mail) = input::mail::Mail::parse(mail.as_bytes())
+            && let Some(code) = mail.code().map(str::to_owned)
         {
-            self.mail.insert((to, kind), code);
+            self.mail.insert((mail.to, mail.kind), code);
         }
     }
 

@@ -5,6 +5,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use input::mail::Mail;
+
 use crate::exit::Failure;
 use crate::poll::Poller;
 use crate::profile::Profile;
@@ -19,14 +21,6 @@ const MAIL_BYTES_MAX: u64 = 64 * 1024;
 pub struct Mailbox {
     folders: Vec<PathBuf>,
     seen: BTreeSet<PathBuf>,
-}
-
-/// The parts of a mail that a drill uses.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Mail {
-    to: String,
-    kind: String,
-    code: Option<String>,
 }
 
 impl Mailbox {
@@ -65,14 +59,17 @@ impl Mailbox {
         let mails = self.take_unread().into_iter().rev();
         mails
             .filter(|mail| mail.kind == kind && sent_to.as_ref().is_none_or(|to| *to == mail.to))
-            .find_map(|mail| Some((mail.to, mail.code?)))
+            .find_map(|mail| Some((mail.to.clone(), mail.code()?.to_owned())))
     }
 
     /// Returns the unread codes, keyed by recipient and kind.
     pub fn codes(&mut self) -> Vec<((String, String), String)> {
         let mails = self.take_unread().into_iter();
         mails
-            .filter_map(|mail| Some(((mail.to, mail.kind), mail.code?)))
+            .filter_map(|mail| {
+                let code = mail.code()?.to_owned();
+                Some(((mail.to, mail.kind), code))
+            })
             .collect()
     }
 
@@ -99,27 +96,10 @@ impl Mailbox {
         let mails = paths
             .iter()
             .filter(|path| small(path))
-            .filter_map(|path| fs::read_to_string(path).ok())
-            .map(|text| Mail::parse(&text))
+            .filter_map(|path| Mail::parse(&fs::read(path).ok()?))
             .collect();
         self.seen.extend(paths);
         mails
-    }
-}
-
-impl Mail {
-    fn parse(text: &str) -> Self {
-        let after = |name: &str| {
-            text.lines()
-                .find_map(|line| line.strip_prefix(name))
-                .map(|rest| rest.trim().to_owned())
-        };
-        let to = after("To:").unwrap_or_default();
-        Self {
-            to: to.trim_matches(['<', '>']).to_owned(),
-            kind: after("X-Tidemark-Kind:").unwrap_or_default(),
-            code: after("Code:"),
-        }
     }
 }
 
@@ -146,16 +126,5 @@ mod tests {
         };
         assert_eq!(code_for("lee@harbour.example").as_deref(), Some("1"));
         assert_eq!(code_for("chan@harbour.example"), None);
-    }
-
-    #[test]
-    fn recipient_kind_and_code_are_parsed() {
-        let mail = Mail::parse(
-            "From: tidemark <no-reply@localhost>\r\nTo: lee@harbour.example\r\n\
-             X-Tidemark-Kind: login-code\r\n\r\nYour one-time password.\r\nCode: 123456\r\n",
-        );
-        assert_eq!(mail.to, "lee@harbour.example");
-        assert_eq!(mail.kind, "login-code");
-        assert_eq!(mail.code.as_deref(), Some("123456"));
     }
 }

@@ -3,6 +3,7 @@
 use std::iter::repeat_n;
 
 use domain::primitives::text::is_misleading;
+use spreadsheet::{CsvCell, LineEnd, write_csv_row};
 use unicode_width::UnicodeWidthStr as _;
 
 use super::{escape_where, escaped, lines};
@@ -10,8 +11,6 @@ use crate::exit::Failure;
 
 /// Spaces between two columns.
 const COLUMN_GAP: usize = 2;
-/// Characters that start a formula in a spreadsheet, with their full-width forms.
-const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
 /// A heading row and data rows.
 #[derive(Debug, Clone)]
@@ -102,33 +101,21 @@ impl Columns {
 
 /// The rows as CSV.
 pub(super) fn csv(rows: &[Vec<String>]) -> Result<String, Failure> {
-    let broken = |why: String| Failure::internal(format!("cannot write CSV: {why}"));
-    let mut writer = csv::Writer::from_writer(Vec::new());
+    if !rows
+        .array_windows()
+        .all(|[one, next]| one.len() == next.len())
+    {
+        return Err(Failure::internal(
+            "cannot write CSV: its rows differ in length",
+        ));
+    }
+    let mut text = String::new();
     for row in rows {
-        writer
-            .write_record(row.iter().map(|cell| escape_formulas(&lines(cell))))
-            .map_err(|error| broken(error.to_string()))?;
+        let cells = Vec::from_iter(row.iter().map(|cell| lines(cell)));
+        let cells = cells.iter().map(|cell| CsvCell::Plain(cell));
+        write_csv_row(&mut text, cells, LineEnd::Lf);
     }
-    let bytes = writer
-        .into_inner()
-        .map_err(|error| broken(error.to_string()))?;
-    String::from_utf8(bytes).map_err(|error| broken(error.to_string()))
-}
-
-/// Puts an apostrophe before text that a spreadsheet would evaluate. Depending on its locale, a
-/// spreadsheet also starts a new cell after a semicolon, a tab or a line break.
-fn escape_formulas(cell: &str) -> String {
-    let mut safe = String::with_capacity(cell.len());
-    for part in cell.split_inclusive([';', '\t', '\n']) {
-        let start = part.trim_start_matches(|letter: char| letter.is_whitespace() || letter == '"');
-        let is_leading_tab = safe.is_empty() && part == "\t";
-        // A lone dash stands for an empty value.
-        if is_leading_tab || (start.starts_with(FORMULA_STARTS) && start != "-") {
-            safe.push('\'');
-        }
-        safe.push_str(part);
-    }
-    safe
+    Ok(text)
 }
 
 #[cfg(test)]
@@ -157,19 +144,5 @@ mod tests {
             table.csv().unwrap_or_default(),
             "NAME,STAGE\n\"Chan, \"\"Tai\"\" Man\",-\n'=1+1,initiated\n\\r=1,\\u{1b}[2J\n"
         );
-    }
-
-    #[test]
-    fn hidden_formulas_are_escaped_and_ordinary_text_is_not() {
-        for (cell, expected) in [
-            (" =1", "' =1"),
-            ("＝1", "'＝1"),
-            ("@SUM(A1)", "'@SUM(A1)"),
-            ("\t+1", "'\t'+1"),
-            ("Chan;=1+1", "Chan;'=1+1"),
-            ("a@example.com; b-c", "a@example.com; b-c"),
-        ] {
-            assert_eq!(escape_formulas(cell), expected);
-        }
     }
 }

@@ -27,11 +27,8 @@ async fn a_mailed_code_and_the_app_reset_a_password_and_the_firm_is_notified() {
             .await
     };
     let (unknown, form) = (start("NOBODY").await, start(WONG.id).await);
-    let text = mail("Your activation code to reset").await.text;
-    let mailed = text
-        .lines()
-        .find_map(|line| line.strip_prefix("Code: "))
-        .unwrap();
+    let mailed = mail("Your activation code to reset").await.code.unwrap();
+    let mailed = mailed.as_str();
     let code = site.code(&WONG).await;
     let fields = |mailed, code| {
         [

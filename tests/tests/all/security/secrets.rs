@@ -199,11 +199,7 @@ async fn use_secrets_on_branch(cluster: &Cluster, secrets: &mut Secrets) {
 fn add_codes_and_keys(cluster: &Cluster, secrets: &mut Secrets) {
     let mut mailed = 0;
     for mail in cluster.mails() {
-        for code in mail
-            .text
-            .lines()
-            .filter_map(|line| line.strip_prefix("Code: "))
-        {
+        if let Some(code) = &mail.code {
             secrets.add("a mailed code", code.trim());
             secrets.add(
                 "a mailed code without hyphens",

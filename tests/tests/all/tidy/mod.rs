@@ -3,6 +3,7 @@
 mod advice;
 mod catalogues;
 mod layout;
+mod libraries;
 mod reasons;
 mod sentences;
 
@@ -42,9 +43,11 @@ const LAYERS: &[(&str, &[&str])] = &[
         &["credential", "domain", "proto", "typed-text"],
     ),
     ("typed-text", &[]),
+    ("printed-text", &[]),
     (
         "import-files",
         &[
+            "printed-text",
             "typed-text",
             "credential",
             "domain",
@@ -56,7 +59,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("holidays", &["domain", "typed-text"]),
-    ("proto", &["boxed"]),
+    ("proto", &["boxed", "printed-text"]),
     ("paxos-rules", &[]),
     ("failover-rules", &["domain"]),
     ("witness-rules", &[]),
@@ -74,6 +77,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "portal",
         &[
+            "printed-text",
             "client",
             "typed-text",
             "listen",
@@ -89,7 +93,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "consensus",
         &["boxed", "domain", "failover-rules", "paxos-rules", "proto"],
     ),
-    ("evidence", &["domain", "credential"]),
+    ("evidence", &["domain", "credential", "printed-text"]),
     (
         "server",
         &[
@@ -115,6 +119,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "toolkit",
         &[
+            "spreadsheet",
             "domain",
             "credential",
             "custody",
@@ -129,6 +134,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "drill",
         &[
+            "printed-text",
             "import-terms",
             "import-files",
             "domain",
@@ -145,6 +151,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "printed-text",
             "import-terms",
             "typed-text",
             "import-files",

@@ -325,7 +325,10 @@ fn a_nodes_text_cannot_add_lines_or_reach_the_printed_command() {
     assert_eq!(entry.text().lines().count(), lines);
     assert!(!entry.text().contains('\u{1b}'));
     assert_eq!(entry.command(), command);
-    assert_eq!(quoted("--reason=Kay's $HOME"), r"--reason='Kay'\''s $HOME'");
+    assert_eq!(
+        quoted("--reason=Kay's $HOME"),
+        r#"--reason="Kay's "'$HOME'"#
+    );
 }
 
 #[test]

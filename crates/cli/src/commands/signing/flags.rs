@@ -244,12 +244,5 @@ fn dead_flag(nodes: impl Iterator<Item = u64>) -> String {
 
 /// Quotes the value of `--flag=value` for a shell.
 pub(crate) fn quoted(flag: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter);
-    match flag.split_once('=') {
-        Some((name, value)) if !value.chars().all(is_plain) => {
-            let value = crate::render::one_line(value).replace('\'', r"'\''");
-            format!("{name}='{value}'")
-        }
-        Some(_) | None => flag.to_owned(),
-    }
+    printed_text::shell_word(&crate::render::one_line(flag))
 }

@@ -13,7 +13,8 @@ const BOB: [&str; 2] = ["--as", "bob"];
 pub(crate) fn printed_command(text: &str) -> Vec<&str> {
     let start = text.find("approval sign ");
     let start = start.unwrap_or_else(|| panic!("no command in:\n{text}"));
-    text[start..].lines().next().unwrap().split(' ').collect()
+    let words = shlex::split(text[start..].lines().next().unwrap()).unwrap();
+    words.into_iter().map(|word| &*word.leak()).collect()
 }
 
 fn waiting(cluster: &Cluster) -> Vec<Value> {

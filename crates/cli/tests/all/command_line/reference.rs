@@ -73,13 +73,10 @@ pub(super) fn examples(command: &Command) -> Vec<String> {
 
 /// Splits an example as a shell would, up to a redirection, pipe or comment.
 pub(super) fn shell_words(line: &str) -> Vec<String> {
-    let parts = line.split(['"', '\'']).enumerate();
-    let words = parts.flat_map(|(index, part)| match index % 2 {
-        0 => part.split_whitespace().collect(),
-        _ => vec![part],
-    });
-    let words = words.take_while(|word| ![">", "<", "|", "#"].contains(word));
-    words.map(str::to_owned).collect()
+    let words = shlex::Shlex::new(line);
+    words
+        .take_while(|word| ![">", "<", "|"].contains(&word.as_str()))
+        .collect()
 }
 
 fn sentence(text: &impl ToString) -> String {

@@ -115,7 +115,8 @@ impl Finding {
             let mut waiting = waiting_commands(cluster);
             waiting.retain(|command| !earlier.contains(command));
             assert_eq!(waiting.len(), 1, "{words:?}: {waiting:?}");
-            let sign: Vec<&str> = waiting[0].split(' ').skip(1).collect();
+            let sign = shlex::split(&waiting[0]).unwrap();
+            let sign: Vec<&str> = sign.iter().skip(1).map(String::as_str).collect();
             succeed(cluster, &with(&sign, &["--as", "bob"]));
         }
         self

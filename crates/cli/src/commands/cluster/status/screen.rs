@@ -98,9 +98,8 @@ mod tests {
         let lines = step_lines("Next: ", &step, Some(Path::new("my profile.toml")));
         assert_eq!(lines[1], "  Check first that east is powered off");
         assert!(lines[2].ends_with("true, 2 different operators run:"));
-        let expected = format!(
-            "    tidemark centre promote --reason \"{reason}\" --profile \"my profile.toml\""
-        );
+        let expected =
+            format!("    tidemark centre promote --reason '{reason}' --profile 'my profile.toml'");
         assert_eq!(lines[3], expected);
         assert!(!step_lines("", &step, None).concat().contains("--profile"));
     }

@@ -43,43 +43,15 @@ pub(crate) fn newest_first(folders: &[PathBuf]) -> impl Iterator<Item = Mail> {
 }
 
 fn read(path: &Path) -> Option<Mail> {
-    let mut text = String::new();
-    File::open(path)
-        .ok()?
-        .take(MAIL_BYTES_MAX)
-        .read_to_string(&mut text)
-        .ok()?;
-    let (headers, body) = text.split_once("\r\n\r\n")?;
-    let field = |text: &str, name: &str| {
-        let value = text.lines().find_map(|line| line.strip_prefix(name));
-        value.unwrap_or_default().trim().to_owned()
-    };
+    let (file, mut bytes) = (File::open(path).ok()?, Vec::new());
+    file.take(MAIL_BYTES_MAX).read_to_end(&mut bytes).ok()?;
+    let mail = input::mail::Mail::parse(&bytes)?;
     Some(Mail {
         path: path.to_owned(),
-        to: field(headers, "To:"),
-        subject: decoded(&field(&headers.replace("\r\n ", " "), "Subject:")),
-        kind: field(headers, "X-Tidemark-Kind:"),
-        code: field(body, "Code:"),
-        body: body.trim().replace("\r\n", "\n"),
+        code: mail.code().unwrap_or_default().to_owned(),
+        body: mail.body.trim().to_owned(),
+        to: mail.to,
+        subject: mail.subject,
+        kind: mail.kind,
     })
-}
-
-/// Decodes the words of RFC 2047 that nodes write. The space between two of them does not count.
-fn decoded(header: &str) -> String {
-    let (mut text, mut was_encoded) = (String::new(), false);
-    for word in header.split(' ') {
-        let encoded = word.strip_prefix("=?utf-8?b?");
-        let encoded = encoded.and_then(|rest| rest.strip_suffix("?="));
-        let bytes = encoded.and_then(|word| data_encoding::BASE64.decode(word.as_bytes()).ok());
-        if !(text.is_empty() || (was_encoded && bytes.is_some())) {
-            text.push(' ');
-        }
-        was_encoded = bytes.is_some();
-        text.push_str(
-            &bytes
-                .as_deref()
-                .map_or(word.into(), String::from_utf8_lossy),
-        );
-    }
-    text
 }

@@ -100,8 +100,8 @@ fn secrets(folder: &Path, drill: &Path) -> Secrets {
         let own = folder.join(format!("nodes/{node}"));
         secrets.add_keys(&std::fs::read_to_string(own.join("keys.toml")).unwrap());
         for mail in std::fs::read_dir(own.join("data/outbox")).unwrap() {
-            let mail = std::fs::read_to_string(mail.unwrap().path()).unwrap();
-            for code in mail.lines().filter_map(|line| line.strip_prefix("Code: ")) {
+            let mail = input::mail::Mail::parse(&std::fs::read(mail.unwrap().path()).unwrap());
+            if let Some(code) = mail.as_ref().and_then(|mail| mail.code()) {
                 secrets.add("a code", code);
             }
         }

@@ -292,7 +292,7 @@ mod tests {
             finding.reason(),
             "SERVICE_DOWN: no leader: start east; if it is lost, promote west; first check that \
              east is off; two operators run tidemark centre promote --to west \
-             --accept-split-brain --reason \"east is lost\"; see \
+             --accept-split-brain --reason 'east is lost'; see \
              docs/runbooks/alerts.md#nobody-serves"
         );
     }

@@ -548,7 +548,7 @@ mod tests {
         assert!(automatic.command.is_empty());
         assert_eq!(
             with(WitnessMode::Observe, None).command_line(),
-            "tidemark centre promote --to west --node 4 --confirm west --reason \"east is lost\""
+            "tidemark centre promote --to west --node 4 --confirm west --reason 'east is lost'"
         );
         let degraded = with(WitnessMode::Automatic, Some(Grant::Degrade));
         assert!(degraded.text.contains("may be serving"), "{degraded:?}");
