@@ -3,6 +3,7 @@
 mod advice;
 mod catalogues;
 mod layout;
+mod libraries;
 mod old_rules;
 mod readers;
 mod reasons;
@@ -45,10 +46,12 @@ const LAYERS: &[(&str, &[&str])] = &[
         &["credential", "domain", "proto", "typed-text"],
     ),
     ("typed-text", &[]),
+    ("printed-text", &[]),
     (
         "import-files",
         &[
             "decode",
+            "printed-text",
             "typed-text",
             "credential",
             "domain",
@@ -60,7 +63,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("holidays", &["domain", "typed-text"]),
-    ("proto", &["boxed"]),
+    ("proto", &["boxed", "printed-text"]),
     ("paxos-rules", &[]),
     ("failover-rules", &["domain"]),
     ("witness-rules", &[]),
@@ -85,6 +88,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "portal",
         &[
             "decode",
+            "printed-text",
             "client",
             "typed-text",
             "listen",
@@ -100,7 +104,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "consensus",
         &["boxed", "domain", "failover-rules", "paxos-rules", "proto"],
     ),
-    ("evidence", &["domain", "credential"]),
+    ("evidence", &["domain", "credential", "printed-text"]),
     (
         "server",
         &[
@@ -128,6 +132,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "toolkit",
         &[
             "decode",
+            "spreadsheet",
             "domain",
             "credential",
             "custody",
@@ -143,6 +148,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "drill",
         &[
             "decode",
+            "printed-text",
             "import-terms",
             "import-files",
             "domain",
@@ -160,6 +166,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "cli",
         &[
             "decode",
+            "printed-text",
             "import-terms",
             "typed-text",
             "import-files",
