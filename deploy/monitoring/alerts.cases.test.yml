@@ -1,10 +1,9 @@
 # Run with: promtool test rules alerts.cases.test.yml
 # The other ways to meet an alert's condition, and the ways in which it could stay on afterwards.
 # alerts.test.yml checks durations and texts. Here each check counts the firing alerts of one name.
-# A node without tidemark_outdated and tidemark_finding runs release 0.4.0.
 rule_files: [alerts.yml]
 tests:
-  - name: node b of release 0.4.0 is cut off at minute 20, and so misses the end of seven faults
+  - name: node b is cut off at minute 20, and so misses the end of seven faults
     interval: 1m
     input_series:
       - {series: 'tidemark_protection_degraded{job="tidemark",instance="a"}', values: '1x19 0x20'}
@@ -55,13 +54,13 @@ tests:
       - {eval_time: 13m, expr: 'count(ALERTS{alertstate="firing",alertname=~"Tidemark(.*)"})', exp_samples: [{value: 1}]}
       - {eval_time: 13m, expr: 'count(ALERTS{alertstate="firing",alertname="TidemarkNodeDown"})', exp_samples: [{value: 1}]}
 
-  - name: the old primary, of release 0.4.0, learns of a promotion at minute 10
+  - name: the old primary learns of a promotion at minute 10
     interval: 1m
     input_series:
       - {series: 'up{job="tidemark",instance="old"}', values: '1x30'}
       - {series: 'tidemark_ready{job="tidemark",instance="old"}', values: '1x9 0x20'}
       - {series: 'tidemark_service_down{job="tidemark",instance="old"}', values: '0x9 stale'}
-      - {series: 'tidemark_promoted_automatically{job="tidemark",instance="old"}', values: '0x30'}
+      - {series: 'tidemark_outdated{job="tidemark",instance="old"}', values: '0x9 1x20'}
       - {series: 'tidemark_protection_degraded{job="tidemark",instance="old"}', values: '1x30'}
       - {series: 'tidemark_witness_unusable{job="tidemark",instance="old"}', values: '1x30'}
       - {series: 'tidemark_line_stalled{job="tidemark",instance="old",line="main"}', values: '0x30'}
@@ -183,9 +182,17 @@ tests:
     interval: 1m
     input_series:
       - {series: 'tidemark_certificate_expiry_seconds{job="tidemark",instance="a",certificate="caller/front-end/web-1"}', values: '9000x9 99999999x10'}
+      - {series: 'tidemark_certificate_warning_seconds{job="tidemark",instance="a",certificate="caller/front-end/web-1"}', values: '0x9 90000000x10'}
+      - {series: 'tidemark_certificate_error_seconds{job="tidemark",instance="a",certificate="caller/front-end/web-1"}', values: '0x9 90000000x10'}
       - {series: 'tidemark_certificate_expiry_seconds{job="tidemark",instance="b",certificate="caller/front-end/web-1"}', values: '9000x20'}
+      - {series: 'tidemark_certificate_warning_seconds{job="tidemark",instance="b",certificate="caller/front-end/web-1"}', values: '0x20'}
+      - {series: 'tidemark_certificate_error_seconds{job="tidemark",instance="b",certificate="caller/front-end/web-1"}', values: '0x20'}
       - {series: 'tidemark_certificate_expiry_seconds{job="tidemark",instance="a",certificate="node"}', values: '9000x9 99999999x10'}
+      - {series: 'tidemark_certificate_warning_seconds{job="tidemark",instance="a",certificate="node"}', values: '0x9 90000000x10'}
+      - {series: 'tidemark_certificate_error_seconds{job="tidemark",instance="a",certificate="node"}', values: '0x9 90000000x10'}
       - {series: 'tidemark_certificate_expiry_seconds{job="tidemark",instance="b",certificate="node"}', values: '9000x20'}
+      - {series: 'tidemark_certificate_warning_seconds{job="tidemark",instance="b",certificate="node"}', values: '0x20'}
+      - {series: 'tidemark_certificate_error_seconds{job="tidemark",instance="b",certificate="node"}', values: '0x20'}
     promql_expr_test:
       - {eval_time: 9m, expr: 'count(ALERTS{alertstate="firing",alertname=~"Tidemark(Certificate.*)"})', exp_samples: [{value: 8}]}
       - {eval_time: 11m, expr: 'count(ALERTS{alertstate="firing",alertname=~"Tidemark(Certificate.*)"})', exp_samples: [{value: 2}]}

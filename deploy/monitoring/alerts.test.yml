@@ -104,10 +104,10 @@ tests:
               summary: Logins fail, because the clock of line main is ahead.
               runbook: docs/runbooks/clock.md
 
-  - name: a certificate has 30 days left at minute 10
+  - name: a certificate's renewal becomes overdue at minute 10
     interval: 1m
     input_series:
-      - {series: 'tidemark_certificate_expiry_seconds{job="tidemark",instance="a",certificate="node"}', values: '2592600x30'}
+      - {series: 'tidemark_certificate_warning_seconds{job="tidemark",instance="a",certificate="node"}', values: '600x30'}
     alert_rule_test:
       - {alertname: TidemarkCertificateExpiresSoon, eval_time: 10m}
       - alertname: TidemarkCertificateExpiresSoon
@@ -118,10 +118,10 @@ tests:
               summary: node at a is overdue for renewal.
               runbook: docs/runbooks/certificates.md
 
-  - name: a certificate has two days left at minute 10
+  - name: a certificate's renewal becomes urgent at minute 10
     interval: 1m
     input_series:
-      - {series: 'tidemark_certificate_expiry_seconds{job="tidemark",instance="a",certificate="node"}', values: '173400x30'}
+      - {series: 'tidemark_certificate_error_seconds{job="tidemark",instance="a",certificate="node"}', values: '600x30'}
     alert_rule_test:
       - {alertname: TidemarkCertificateExpiring, eval_time: 10m}
       - alertname: TidemarkCertificateExpiring

@@ -6,12 +6,9 @@
 groups:
   - name: tidemark
     rules:
-      # Nodes that were removed, or replaced by a promotion. Release 0.4.0 has no gauge for this, but
-      # a replaced node of it omits tidemark_service_down.
+      # Nodes that were removed, or replaced by a promotion.
       - record: tidemark:outdated
-        expr: |
-          max by (job, instance) (tidemark_outdated == 1)
-          or max by (job, instance) (tidemark_promoted_automatically unless tidemark_service_down)
+        expr: max by (job, instance) (tidemark_outdated == 1)
 
       # The nodes to believe about the cluster. One that is cut off or stalled still exports its old
       # state, so the ready nodes count. If none is ready, all count that are not outdated.
@@ -263,10 +260,9 @@ groups:
           summary: Logins fail, because the clock of line {{ $labels.line }} is ahead.
           runbook: docs/runbooks/clock.md
 
-      # Nodes before 0.4.0 report only the expiry.
       - alert: TidemarkCertificateExpiresSoon
         expr: |
-          (tidemark_certificate_warning_seconds or tidemark_certificate_expiry_seconds - 30 * 86400) < time()
+          tidemark_certificate_warning_seconds < time()
           unless tidemark:replaced_certificate
         for: 5m
         labels: {severity: warning, code: CERTIFICATE_EXPIRING}
@@ -276,7 +272,7 @@ groups:
 
       - alert: TidemarkCertificateExpiring
         expr: |
-          (tidemark_certificate_error_seconds or tidemark_certificate_expiry_seconds - 2 * 86400) < time()
+          tidemark_certificate_error_seconds < time()
           unless tidemark:replaced_certificate
         for: 5m
         labels: {severity: critical, code: CERTIFICATE_EXPIRING}

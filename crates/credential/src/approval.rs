@@ -110,7 +110,11 @@ pub fn check_key(certificate: &[u8]) -> Result<(), Error> {
     key_type(certificate).map(drop)
 }
 
-fn key_type(certificate: &[u8]) -> Result<KeyType, Error> {
+/// Returns the type of this DER certificate's key.
+///
+/// # Errors
+/// [`Error::Key`] if the key cannot sign approvals.
+pub fn key_type(certificate: &[u8]) -> Result<KeyType, Error> {
     let key = PublicKey::from_certificate(certificate).ok();
     key.and_then(|key| key.key_type()).ok_or(Error::Key)
 }

@@ -117,19 +117,6 @@ pub fn terms<'a>(
     }
 }
 
-/// Whether the row brings data from another system, which needs rules version 6.
-#[must_use]
-pub fn has_transfer(row: &AccountRow) -> bool {
-    !matches!(ParsedTransfer::read(row), Ok(None))
-}
-
-/// Whether the row has a second login name, a leaving date or an app's parameters, which need rules
-/// version 7.
-#[must_use]
-pub fn needs_rules_v7(row: &AccountRow) -> bool {
-    matches!(ParsedTransfer::read(row), Ok(Some(one)) if one.details.needs_rules_v7())
-}
-
 /// The data that a row brings from another system, before its secrets are encrypted.
 pub struct ParsedTransfer {
     /// The values that are not secret.

@@ -1,6 +1,6 @@
 //! Joins the results of the probes into the nodes' assessment.
 
-use proto::health::{Code, reader};
+use proto::health::Code;
 use proto::operator::v1::{
     AnswerState, Assessment, FindingImpact, GetStatusResponse, HealthAnswer, HealthFinding,
     NextStep, PartKind, PartState, PartStatus, PassedCheck, StepKind, Verdict,
@@ -14,7 +14,7 @@ use crate::report::{AddressCheck, AddressKind, Outcome, Report};
 /// People at an unreachable address are locked out, so one is enough for a "No". If the nodes
 /// already report an outage, their answer and their step stay first.
 pub fn join(status: &mut GetStatusResponse, report: &Report) {
-    let mut assessment = reader::assessment(status).into_owned();
+    let mut assessment = status.assessment.take().unwrap_or_default();
     let is_down = assessment
         .findings
         .iter()
@@ -171,7 +171,7 @@ fn parts(report: &Report) -> impl Iterator<Item = PartStatus> {
     };
     let named = report.checks.iter().map(move |check| {
         let state = match check.outcome {
-            Outcome::Works | Outcome::OlderPortal => PartState::Working,
+            Outcome::Works => PartState::Working,
             Outcome::Impaired(_) => PartState::Impaired,
             Outcome::PortalNotReady | Outcome::Unreachable(_) => PartState::Down,
             Outcome::Skipped => PartState::Unspecified,
@@ -303,10 +303,6 @@ mod tests {
             (
                 report(Outcome::Skipped, Outcome::Skipped),
                 "public addresses (this machine is outside)",
-            ),
-            (
-                report(Outcome::Works, Outcome::OlderPortal),
-                "an older portal's access to the nodes",
             ),
         ] {
             let (status, found) = joined(serving(), &report);

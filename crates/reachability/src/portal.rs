@@ -28,7 +28,7 @@ async fn readiness(client: &HttpClient, url: &PortalUrl) -> Result<Outcome, Erro
     // The body counts too, because a proxy's fallback page may have any status.
     let request = Request::get(format!("{url}/serving")).header(COOKIE, "probe=1");
     let mut response = Box::pin(client.send(request, Vec::new())).await?;
-    let (mut status, has_cookie) = (
+    let (status, has_cookie) = (
         response.status(),
         response.headers().contains_key(SET_COOKIE),
     );
@@ -42,19 +42,12 @@ async fn readiness(client: &HttpClient, url: &PortalUrl) -> Result<Outcome, Erro
         (StatusCode::SERVICE_UNAVAILABLE, b"not ready\n") => return Ok(Outcome::PortalNotReady),
         (_, _) => {}
     }
-    if status == StatusCode::NOT_FOUND && is_alive(client, url).await? {
-        (status, _) = get(client, url, "/").await?;
-        if status.is_success() || status.is_redirection() {
-            return Ok(Outcome::OlderPortal);
-        }
-    }
     let status = status.as_u16();
     let problem = format!("leads to no working portal (HTTP status {status})");
     Ok(Outcome::Unreachable(problem))
 }
 
-/// Checks that a POST request reaches the portal. At `/livez` release 0.5.0 responds with 405 too,
-/// so during an upgrade it does not matter which portal gets it.
+/// Checks that a POST request reaches the portal. A portal responds to one at `/livez` with 405.
 async fn check_forms(client: &HttpClient, url: &PortalUrl) -> Result<Outcome, Error> {
     let request = Request::post(format!("{url}/livez")).header(CONTENT_LENGTH, 0);
     let status = Box::pin(client.send(request, Vec::new())).await?.status();
@@ -68,19 +61,9 @@ async fn check_forms(client: &HttpClient, url: &PortalUrl) -> Result<Outcome, Er
 }
 
 async fn is_alive(client: &HttpClient, url: &PortalUrl) -> Result<bool, Error> {
-    Ok(get(client, url, "/livez").await?.1 == b"alive\n")
-}
-
-/// Returns the status, and the body if that is short.
-async fn get(
-    client: &HttpClient,
-    url: &PortalUrl,
-    path: &str,
-) -> Result<(StatusCode, Vec<u8>), Error> {
-    let request = Request::get(format!("{url}{path}"));
+    let request = Request::get(format!("{url}/livez"));
     let mut response = Box::pin(client.send(request, Vec::new())).await?;
-    let body = response.body(BODY_BYTES_MAX).await.unwrap_or_default();
-    Ok((response.status(), body))
+    Ok(response.body(BODY_BYTES_MAX).await.unwrap_or_default() == b"alive\n")
 }
 
 fn problem(error: Error) -> String {

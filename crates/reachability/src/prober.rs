@@ -251,7 +251,7 @@ async fn resolve(server: &Server) -> Option<Vec<SocketAddr>> {
 /// Whether the node in `slot` serves. While none does, any node can tell people why.
 fn node_outcome(slot: u64, status: Option<&GetStatusResponse>) -> Outcome {
     let serving = status.and_then(|status| {
-        let assessment = proto::health::reader::assessment(status);
+        let assessment = status.assessment.as_ref()?;
         let centre = status.centres.iter().find(|centre| centre.serving)?;
         (assessment.login.as_ref()?.state() == AnswerState::Yes).then_some((status, &centre.centre))
     });
@@ -284,7 +284,7 @@ fn reduce_portal(responses: Responses<Outcome>) -> Outcome {
             problem != SILENT && !problem.starts_with(portal::NO_CONNECTION)
         }
         Outcome::PortalNotReady => true,
-        Outcome::Works | Outcome::OlderPortal | Outcome::Impaired(_) | Outcome::Skipped => false,
+        Outcome::Works | Outcome::Impaired(_) | Outcome::Skipped => false,
     };
     let has_several = all.clone().count() > 1;
     match all.find(|(_, outcome)| is_final(outcome)) {
@@ -323,7 +323,7 @@ fn worst(outcomes: impl Iterator<Item = Outcome>) -> Outcome {
 mod tests {
     use std::cell::Cell;
 
-    use proto::operator::v1::{CentreStatus, NodeStatus};
+    use proto::operator::v1::{Assessment, CentreStatus, HealthAnswer, NodeStatus};
 
     use super::*;
 
@@ -371,6 +371,13 @@ mod tests {
                 serving: true,
                 ..CentreStatus::default()
             }],
+            assessment: Some(Assessment {
+                login: Some(HealthAnswer {
+                    state: AnswerState::Yes.into(),
+                    ..HealthAnswer::default()
+                }),
+                ..Assessment::default()
+            }),
             ..GetStatusResponse::default()
         };
         let texts = [1, 2, 4, 9].map(|slot| node_outcome(slot, Some(&status)).to_string());

@@ -29,8 +29,6 @@ impl AddressKind {
 pub enum Outcome {
     /// It leads to the service.
     Works,
-    /// It leads to a portal of release 0.5.0 or earlier, which does not report its readiness.
-    OlderPortal,
     /// It works for some connections, such as at one of a name's two IP addresses.
     Impaired(String),
     /// It leads to a portal, and no node serves that portal.
@@ -59,7 +57,6 @@ impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Works => "works",
-            Self::OlderPortal => "responds, but is too old to report whether the nodes serve it",
             Self::Impaired(problem) | Self::Unreachable(problem) => problem,
             Self::PortalNotReady => "responds, but cannot log anybody in",
             Self::Skipped => "was not checked: this machine is outside its network",
@@ -124,19 +121,13 @@ impl Report {
     /// What was not checked and why, in a few words. `None` if everything was.
     #[must_use]
     pub fn unchecked(&self) -> Option<String> {
-        let has = |outcome| self.checks.iter().any(|check| check.outcome == outcome);
-        if has(Outcome::Skipped) {
+        if self.checks.iter().any(|it| it.outcome == Outcome::Skipped) {
             return Some("public addresses (this machine is outside)".to_owned());
         }
-        let mut gaps = Vec::new();
         match self.unnamed.as_slice() {
-            [] => {}
-            [kind] => gaps.push(format!("{}s (none in the profile)", kind.as_str())),
-            _ => gaps.push("public addresses (none in the profile)".to_owned()),
+            [] => None,
+            [kind] => Some(format!("{}s (none in the profile)", kind.as_str())),
+            _ => Some("public addresses (none in the profile)".to_owned()),
         }
-        if has(Outcome::OlderPortal) {
-            gaps.push("an older portal's access to the nodes".to_owned());
-        }
-        (!gaps.is_empty()).then(|| gaps.join(", and "))
     }
 }

@@ -30,7 +30,7 @@ pub struct PublicAddresses {
 }
 
 impl PublicAddresses {
-    /// Whether nothing is set. Such a table is not written, because release 0.5.0 refuses it.
+    /// Whether nothing is set. Such a table is not written.
     #[must_use]
     pub fn is_unset(&self) -> bool {
         *self == Self::default()

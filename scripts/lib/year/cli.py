@@ -34,7 +34,7 @@ class Result:
         return document
 
     def has_data(self) -> bool:
-        """Whether the command printed more than its failure. Earlier releases then print nothing."""
+        """Whether the command printed more than its failure."""
         return bool(self.stdout) and list(json.loads(self.stdout)) != ["error"]
 
 

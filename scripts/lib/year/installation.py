@@ -93,6 +93,7 @@ def import_firms(world: World, count: int) -> None:
             is_admin = number < 3
             user_id = f"{firm}{'A' if is_admin else 'U'}{number}"
             person = Person(user_id, firm, is_admin, has_role=not is_admin and number % 2 == 1)
+            person.note_use(world.clock.now())
             world.record.people[user_id] = person
             rows += f"{firm},{user_id},{'da' if is_admin else 'user'},Some Body,{person.email},K{user_id},"
             rows += f"{card_hash},{ROLE if person.has_role else ''}\n"
@@ -118,7 +119,7 @@ def set_policy(world: World, settings: dict[str, str]) -> None:
 
 
 def upgrade(world: World) -> None:
-    """Follows the upgrade runbook while people work, and then turns the new release's features on."""
+    """Follows the upgrade runbook while people work, and then turns the routine controls on."""
     machines, cli = world.machines, world.cli
     routines.backup(world)
     token = world.front.log_in(life.resident(world))
@@ -137,7 +138,7 @@ def upgrade(world: World) -> None:
     world.journal.require(world.front.is_active(token), Check.SERVICE, "the upgrade ended a login")
     rules = newest_rules(world)
     until("the new rules version", lambda: cli.status()["rules_version"] >= rules)
-    world.is_upgraded, world.record.upgraded_at = True, world.clock.now()
+    world.is_upgraded = True
     set_policy(world, POLICY)
     cli.approve(f"audit retention --days={RETENTION_DAYS} --backups=4")
     if world.timetable.drills:

@@ -69,8 +69,7 @@ def join(world: World) -> None:
         ChangeAct(create=NewAccount(title=person.title, email=person.email, roles=[ROLE]))
     )
     world.record.people[person.user_id] = person
-    if world.is_upgraded:
-        person.note_use(world.clock.now())
+    person.note_use(world.clock.now())
     enrol(world, person)
 
 
@@ -149,14 +148,13 @@ def come_back(world: World) -> None:
     for person in [one for one in away if not one.has_left][:2]:
         Console(world, person).change(ChangeAct(resume=Plain()))
         person.status = "active"
-        if world.is_upgraded:
-            person.note_use(world.clock.now())
+        person.note_use(world.clock.now())
         world.record.changed.add(person.user_id)
         enrol(world, person)
 
 
 Event = Callable[[World], object]
-# The previous release has only these.
+# Only these happen before the upgrade, which sets the policy.
 EARLY_EVENTS: list[Event] = [
     set_up_app,
     join,

@@ -31,7 +31,7 @@ class Person:
     leaving_date: date | None = None
     # A leaver is never resumed.
     has_left: bool = False
-    # The latest of the creation, a resume and a login; 0 counts from the upgrade.
+    # The latest of the creation, a resume and a login.
     last_use: float = field(default=0, compare=False)
     # The last day of a standing warning that the account is unused.
     log_in_by: date | None = field(default=None, compare=False)
@@ -80,7 +80,6 @@ class Record:
     dead: list[DeadCredentials] = field(default_factory=list)
     # Accounts that have changed since their credentials were last tried.
     changed: set[str] = field(default_factory=set)
-    upgraded_at: float = 0
 
     def retire_credentials(self, person: Person, check: Check) -> None:
         self.changed.add(person.user_id)

@@ -22,19 +22,15 @@ ANSWERED_DAYS_AHEAD = 5
 PASS_S = 30
 
 
-def last_use(world: World, person: Person) -> float:
-    return person.last_use or world.record.upgraded_at
-
-
 def idle_days(world: World, person: Person) -> int:
-    return (world.clock.today() - datetime.fromtimestamp(last_use(world, person), ZONE).date()).days
+    return (world.clock.today() - datetime.fromtimestamp(person.last_use, ZONE).date()).days
 
 
 def subjects(world: World) -> list[Person]:
     """The active people, without each firm's two most recently used administrators."""
     active = [one for one in world.record.people.values() if one.status == "active"]
     admins = defaultdict(list)
-    for person in sorted(active, key=lambda one: (last_use(world, one), one.user_id)):
+    for person in sorted(active, key=lambda one: (one.last_use, one.user_id)):
         if person.is_admin:
             admins[person.firm].append(person.user_id)
     return [one for one in active if one.user_id not in admins[one.firm][-2:]]

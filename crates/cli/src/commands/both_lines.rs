@@ -4,7 +4,6 @@
 //! line that hangs does not delay the other.
 
 use clap::Args;
-use domain::apply::rules;
 use proto::ErrorReason;
 use proto::header;
 use proto::line::v1::CarryForward;
@@ -12,7 +11,6 @@ use proto::operator::v1::{CentreRole, GetStatusResponse};
 use serde_json::{Value, json};
 
 use crate::args::{Change, Connection};
-use crate::commands::directory::wording::Wording;
 use crate::exit::{Exit, Failure};
 use crate::operator::Operator;
 use crate::render::Output;
@@ -124,12 +122,6 @@ impl BothOutcomes {
     ) -> Result<Self, Failure> {
         let first = Box::pin(Operator::connect(connection)).await?;
         let status = Box::pin(first.status()).await?;
-        // A node of release 0.3.0 would apply a retirement to the main line, whichever was chosen.
-        if status.rules_version < rules::V6 {
-            let what = "--both-lines needs every node to run release 0.4.0 or later";
-            let next = "run the command without it, and again with --main-line if it has that flag";
-            return Err(Failure::pre_check(what).next(next));
-        }
         let (known, remove) = ((&first, &status), &remove);
         let apply = |role: CentreRole, line: &'static str| {
             Box::pin(async move {
@@ -161,7 +153,6 @@ impl BothOutcomes {
 
     pub(crate) fn text(&self, act: &str, dry_run: bool) -> String {
         let (branch, main) = (self.branch.text(dry_run), self.main.text(dry_run));
-        let act = Wording::ForPeople.apply(act);
         format!("{act}\n  branch:    {branch}\n  main line: {main}")
     }
 

@@ -121,7 +121,7 @@ impl From<client::Error> for StepError {
 /// Calls for a retry if the code of step `used` is no longer valid. Its rejection then says nothing
 /// about the account.
 fn require_usable(used: u64, floor: u64, now: UnixMs) -> Result<(), StepError> {
-    // Before rules version 5, a raised floor is reported like a wrong code.
+    // The TOTP floor rises whenever logins move to another line.
     if floor >= used {
         return Err(StepError::not_yet("the serving line keeps changing"));
     }

@@ -122,7 +122,6 @@ pub(super) fn outcome(record: &RunRecord, assessment: &Assessment) -> Outcome {
     let mut checks = record.checks.iter();
     let lacks_check = checks.any(|check| check.result == Verdict::NotTested);
     let detail = match (failed, assessment.failed().next()) {
-        // Nodes and CLIs before release 0.6.0 recognise this start.
         (_, None) if is_untested => format!("{}: nobody logged in", Verdict::NotTested.word()),
         (_, None) if lacks_check => "a check of the institution was not tested".to_owned(),
         (_, None) => String::new(),
@@ -154,7 +153,7 @@ pub(super) async fn record_refusal(runner: &Runner<'_>, failure: &Failure) {
         Exit::PreCheck | Exit::Refused | Exit::Mismatch
     );
     // An operation with an unknown outcome may have begun the drill.
-    if !is_refusal || !runner.can_record_refusal || !runner.journal.requests.is_empty() {
+    if !is_refusal || !runner.journal.requests.is_empty() {
         return;
     }
     let result = DrillResult {

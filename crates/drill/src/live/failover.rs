@@ -1,7 +1,6 @@
 //! The failover-and-return drill: a switchover to the secondary, a stay there, and one back.
 //!
-//! The files `home`, `there` and `back` record the progress. They are those of the first release's
-//! script, so that a drill which it began can be resumed.
+//! The files `home`, `there` and `back` record the progress.
 
 use evidence::run::CheckStage;
 use proto::operator::v1::{CheckSwitchoverRequest, CheckSwitchoverResponse, Verdict};

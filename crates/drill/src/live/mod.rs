@@ -126,9 +126,7 @@ async fn drive(runner: &mut Runner<'_>) -> Result<(), Failure> {
     };
     checks::abandon(runner).await;
     let mut assessment = None;
-    if !runner.can_attest {
-        runner.report("no proofs and no bundle: the cluster's upgrade is not complete");
-    } else if earlier.is_none() {
+    if earlier.is_none() {
         assessment = Some(Box::pin(evidence::write(runner, &mut probing)).await?);
     }
     let outcome = runner.journal.outcome.clone();
@@ -159,7 +157,7 @@ async fn drive(runner: &mut Runner<'_>) -> Result<(), Failure> {
         },
     );
     verdict.and(reported).and(recorded)?;
-    let nothing_left = earlier.map_or(!runner.can_attest, |outcome| outcome.finished);
+    let nothing_left = earlier.is_some_and(|outcome| outcome.finished);
     if as_script || (was_done && nothing_left) {
         return Err(already_done(runner));
     }
@@ -174,7 +172,7 @@ fn already_done(runner: &Runner<'_>) -> Failure {
     Failure::new(Exit::Already, format!("{what}; nothing was changed"))
 }
 
-/// Writes the files of `session report`, which readers of the first release's folders expect.
+/// Writes the files of `session report` into the drill's folder.
 async fn write_session_report(runner: &Runner<'_>) -> Result<(), Failure> {
     let node = Operator::connect(&runner.flags.connection).await?;
     let evidence = fetch_evidence(&node, &runner.session).await?;

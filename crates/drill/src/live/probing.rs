@@ -43,9 +43,6 @@ impl Probing {
     /// Before the failover: sets the canary up, and returns once the prober logs in.
     pub(super) async fn set_up(&mut self, runner: &mut Runner<'_>) -> Result<(), Failure> {
         if !runner.journal.has_canary {
-            if !runner.can_attest {
-                return self.skip_set_up(runner, "the cluster's upgrade is not complete");
-            }
             if let Err(failure) = Box::pin(self.canary.pre_check()).await {
                 return self.skip_set_up(runner, &failure.what);
             }

@@ -13,13 +13,13 @@ const DISCARDS: &str = "Prove that the discard list is exact";
 const INITIATIONS: &str = "Prove that every initiation is carried forward";
 const AGREEMENT: &str = "Prove that the nodes agree with each other and with a replay";
 
-/// Runs a check as a step, unless an earlier run did or the nodes cannot sign statements.
+/// Runs a check as a step, unless an earlier run did.
 async fn prove(
     runner: &mut Runner<'_>,
     title: &str,
     check: impl AsyncFnOnce(Attestors) -> Result<Attested, Failure>,
 ) -> Result<(), Failure> {
-    if !runner.can_attest || runner.has_done(title) {
+    if runner.has_done(title) {
         return Ok(());
     }
     let (step, flags) = (runner.begin(title), runner.flags);

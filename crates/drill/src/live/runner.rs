@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use domain::UnixMs;
-use domain::apply::rules;
 use domain::drill::DrillKind;
 use proto::operator::v1::{CentreRole, GetStatusResponse};
 
@@ -29,10 +28,6 @@ pub(super) struct Runner<'a> {
     pub(super) journal: Journal,
     /// The session; empty for a failover-and-return.
     pub(super) session: String,
-    /// False until every node is upgraded. The drill then runs without proofs or a bundle.
-    pub(super) can_attest: bool,
-    /// False until every node can record a drill that was refused.
-    pub(super) can_record_refusal: bool,
     /// The institution's own test, if `--check` names one.
     pub(super) checks: Option<Checks>,
     /// The primary centre at the last status.
@@ -60,7 +55,6 @@ impl<'a> Runner<'a> {
         let node = Operator::connect(&flags.connection).await?;
         let status = node.status().await?;
         let now = wire::unix_ms(status.clock_time.as_ref());
-        let can_attest = status.rules_version >= rules::V3;
         let drill = match &flags.to {
             Some(to) => format!("the failover to {to}"),
             None => session.clone(),
@@ -97,8 +91,6 @@ impl<'a> Runner<'a> {
             folder,
             journal,
             session,
-            can_attest,
-            can_record_refusal: status.rules_version >= rules::V7,
             checks,
             primary: primary_centre(&status).unwrap_or_default(),
             clock: (now, Instant::now()),
@@ -106,11 +98,6 @@ impl<'a> Runner<'a> {
         if let Some(checks) = &runner.checks
             && runner.journal.record.checks.is_empty()
         {
-            // Without evidence there is no verdict, so a failed check would go unnoticed.
-            if !can_attest {
-                let what = "--check needs a cluster whose upgrade is complete; nothing was changed";
-                return Err(Failure::pre_check(what).next("see tidemark status"));
-            }
             runner.journal.record.checks = checks.not_started();
         }
         let mut records = runner.journal.record.checks.iter();
@@ -120,19 +107,17 @@ impl<'a> Runner<'a> {
         {
             runner.report("warning: without --check, this drill's remaining checks stay untested");
         }
-        if can_attest {
-            let policy = queries::drills(&node).await?;
-            // A flag can only tighten what two operators approved, or what an earlier run set.
-            let earlier = runner.journal.record.targets;
-            let strictest = |policy, earlier, flag: Option<Duration>| {
-                let all: [Option<u64>; 3] = [policy, earlier, flag.map(millis)];
-                all.into_iter().flatten().min()
-            };
-            runner.journal.record.targets = Targets {
-                rto_ms: strictest(policy.rto_ms, earlier.rto_ms, flags.rto),
-                rpo_ms: strictest(policy.rpo_ms, earlier.rpo_ms, flags.rpo),
-            };
-        }
+        let policy = queries::drills(&node).await?;
+        // A flag can only tighten what two operators approved, or what an earlier run set.
+        let earlier = runner.journal.record.targets;
+        let strictest = |policy, earlier, flag: Option<Duration>| {
+            let all: [Option<u64>; 3] = [policy, earlier, flag.map(millis)];
+            all.into_iter().flatten().min()
+        };
+        runner.journal.record.targets = Targets {
+            rto_ms: strictest(policy.rto_ms, earlier.rto_ms, flags.rto),
+            rpo_ms: strictest(policy.rpo_ms, earlier.rpo_ms, flags.rpo),
+        };
         Ok(runner)
     }
 

@@ -67,7 +67,7 @@ async fn end_if_abandoned(runner: &mut Runner<'_>, failure: Failure) -> Result<(
     let cause = abandoned(&session);
     // The cluster lists a missed drill by itself, and a folder without steps ran no drill.
     let has_run = session.ending != "missed" && !runner.journal.record.steps.is_empty();
-    if !has_run || !runner.can_attest || runner.journal.outcome.is_some() {
+    if !has_run || runner.journal.outcome.is_some() {
         return Err(cause);
     }
     runner.cut_short(&cause.what)

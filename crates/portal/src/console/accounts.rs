@@ -86,13 +86,9 @@ pub(super) fn user_url(user_id: &str) -> String {
 /// The roles that the firm can grant, each with a name that includes its application's label.
 pub(super) async fn firm_roles(v: &Visit, login: &Login) -> Result<Vec<(String, String)>, Failure> {
     let parent = login.participant();
-    let applications = match v.call_as(&login.token, ListRolesRequest { parent }).await {
-        // A node of an earlier release has no roles.
-        Err(Failure::Cluster(error)) if error.code() == tonic::Code::Unimplemented => Vec::new(),
-        listed => listed?.applications,
-    };
+    let listed = v.call_as(&login.token, ListRolesRequest { parent }).await?;
     let mut roles = Vec::new();
-    for application in applications {
+    for application in listed.applications {
         for role in application.roles {
             let name = format!("{role} ({})", application.label);
             roles.push((role, name));

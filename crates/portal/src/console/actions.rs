@@ -386,11 +386,8 @@ async fn report_stolen(v: &Visit, login: &Login, name: String, reason: String) -
         reason,
         ..Default::default()
     };
-    match v.call_as(&login.token, request).await {
-        Ok(_) => Ok(v.done(&url, done)),
-        Err(failure) if failure.needs_upgrade() => Err(Failure::Invalid(t.stolen_needs_upgrade)),
-        Err(failure) => Err(failure),
-    }
+    v.call_as(&login.token, request).await?;
+    Ok(v.done(&url, done))
 }
 
 async fn revoke_authenticator(v: &Visit, login: &Login, id: &str, reason: String) -> Reply {
@@ -455,16 +452,6 @@ pub(super) async fn create(v: Visit) -> Reply {
         account.email.is_empty() || is_plausible,
         "email",
         texts.bad_email,
-    );
-    // A node of an earlier release would ignore the date, and create a user who never leaves.
-    let is_supported = v
-        .info()
-        .await
-        .is_some_and(|info| info.leaving_dates_enabled);
-    form.ensure(
-        is_supported || account.leaving_date.is_empty(),
-        "leaving_date",
-        ConsoleTexts::get(v.language()).leaving_date_needs_upgrade,
     );
     let request = CreateChangeRequestRequest {
         account: account_name(&login, user_id.trim()),

@@ -33,16 +33,11 @@ fn kind(v: &Visit, channel: Channel) -> &'static str {
 /// Lists the kind of each authenticator.
 pub(super) fn kinds(v: &Visit, t: &ConsoleTexts, account: &Account) -> String {
     let kinds: Vec<&str> = rows(v, account).iter().map(|row| row.kind).collect();
-    match (kinds.is_empty(), is_reported(account)) {
-        (false, _) => kinds.join(v.language().comma()),
-        (true, true) => t.none.to_owned(),
-        (true, false) => kind(v, account.channel()).to_owned(),
+    if kinds.is_empty() {
+        t.none.to_owned()
+    } else {
+        kinds.join(v.language().comma())
     }
-}
-
-/// Whether the account lists its authenticators. A node of an earlier release sends only `channel`.
-pub(super) fn is_reported(account: &Account) -> bool {
-    account.recovery_codes.is_some()
 }
 
 /// Whether the policy has passkeys.

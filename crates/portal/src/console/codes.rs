@@ -60,16 +60,7 @@ fn split_ids(text: &str) -> Vec<String> {
 
 async fn check(v: &Visit, login: &Login, ids: &[String]) -> Result<Vec<CheckedUser>, Failure> {
     let t = ConsoleTexts::get(v.language());
-    let checks = match codes::call(v, login, ids, true).await {
-        // A node of an earlier release ignores the list, and misses the single name.
-        Err(failure)
-            if failure.needs_upgrade()
-                || failure.is(ErrorReason::Malformed(RequestField::Name)) =>
-        {
-            return Err(Failure::Invalid(ListTexts::get(v.language()).after_upgrade));
-        }
-        checked => checked?.codes,
-    };
+    let checks = codes::call(v, login, ids, true).await?.codes;
     let mut rows = Vec::new();
     for (id, check) in ids.iter().zip(checks) {
         let offers = match Offers::read_details(v, login, id).await {

@@ -99,9 +99,7 @@ pub(super) async fn administrators(v: Visit) -> Reply {
         ..Default::default()
     };
     let mut csv = Csv::new(&[t.user_id, t.name, t.email, t.status, t.last_login, t.roles]);
-    let mut has_users = false;
     for_each_found(&v, &login, request, |account| {
-        has_users |= account.account_class() == AccountClass::User;
         let cells: [&str; 5] = [
             &account.title,
             &account.email,
@@ -112,10 +110,6 @@ pub(super) async fn administrators(v: Visit) -> Reply {
         csv.push_user(&account.user_id, &cells);
     })
     .await?;
-    // A node of an earlier release ignores the filter.
-    if has_users {
-        return Err(Failure::Invalid(ListTexts::get(v.language()).after_upgrade));
-    }
     Ok(csv.download("administrators.csv"))
 }
 

@@ -232,15 +232,8 @@ async fn warnings(v: &Visit, login: &Login, l: &ListTexts) -> Items {
             ..Default::default()
         };
         let found = v.call_as(&login.token, request).await?;
-        // A node of an earlier release ignores the filter.
-        if found
-            .accounts
-            .iter()
-            .all(|one| !one.log_in_by_date.is_empty())
-        {
-            let count = found.total_size as usize;
-            items.extend(Item::counted(v, id, count, title, l.home_warned_hint, url));
-        }
+        let count = found.total_size as usize;
+        items.extend(Item::counted(v, id, count, title, l.home_warned_hint, url));
     }
     Ok(items)
 }
@@ -248,15 +241,20 @@ async fn warnings(v: &Visit, login: &Login, l: &ListTexts) -> Items {
 /// The firm's review, while one is under way or the policy asks for one.
 async fn access_review(v: &Visit, login: &Login) -> Items {
     let progress = ReviewProgress::read(v, login).await?;
-    let item = progress.filter(|it| it.is_wanted).and_then(|it| {
-        let (title, count) = (v.common().nav_access_review, it.unconfirmed as usize);
-        let item = Item::counted(v, "review", count, title, &it.summary, ACCESS_REVIEW_PATH)?;
-        Some(Item {
-            tone: it.tone,
-            ..item
-        })
-    });
-    Ok(Vec::from_iter(item))
+    if !progress.is_wanted {
+        return Ok(Vec::new());
+    }
+    let (title, count) = (v.common().nav_access_review, progress.unconfirmed as usize);
+    let item = Item::counted(
+        v,
+        "review",
+        count,
+        title,
+        &progress.summary,
+        ACCESS_REVIEW_PATH,
+    );
+    let tone = progress.tone;
+    Ok(Vec::from_iter(item.map(|item| Item { tone, ..item })))
 }
 
 /// The changes that the latest rollover, promotion or restore dropped.

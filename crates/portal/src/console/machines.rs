@@ -50,13 +50,7 @@ pub(super) async fn read(v: &Visit, login: &Login) -> Result<Vec<Account>, Failu
         }),
         ..Default::default()
     };
-    match v.call_as(&login.token, request).await {
-        // A node of an earlier release does not know the class.
-        Err(Failure::Cluster(error)) if error.code() == tonic::Code::InvalidArgument => {
-            Ok(Vec::new())
-        }
-        listed => Ok(listed?.accounts),
-    }
+    Ok(v.call_as(&login.token, request).await?.accounts)
 }
 
 pub(super) fn last_days(t: &ConsoleTexts, machine: &Account) -> String {

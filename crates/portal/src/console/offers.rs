@@ -15,7 +15,7 @@ use proto::admin::v1::{
 
 use super::accounts::visited_name;
 use super::actions::Action;
-use super::authenticators::{has_passkey, is_reported};
+use super::authenticators::has_passkey;
 use crate::i18n::ConsoleTexts;
 use crate::web::{Failure, Login, Visit, format};
 
@@ -47,9 +47,7 @@ impl Offers {
             state: ChangeRequestState::Open.into(),
             ..Default::default()
         };
-        let mut pending = v.call_as(&login.token, request).await?.change_requests;
-        // A node of an earlier release ignores the filter.
-        pending.retain(|request| request.account == offers.account.name);
+        let pending = v.call_as(&login.token, request).await?.change_requests;
         Ok(Self { pending, ..offers })
     }
 
@@ -129,7 +127,6 @@ impl Offers {
     /// Whether the last authenticator was revoked, and no reset has followed.
     fn is_revoked(&self) -> bool {
         self.is_set_up()
-            && is_reported(&self.account)
             && self.account.authenticators.is_empty()
             && self.account.reset() != Reset::Channel
     }
@@ -253,10 +250,6 @@ impl Offers {
             }
             return notes;
         }
-        // Holds have no details until an upgrade is complete.
-        if self.account.status() == AccountStatus::Held && self.account.holds.is_empty() {
-            note(t.held_without_details, None);
-        }
         for method in details.locked_methods() {
             let text = match method {
                 Method::Smartcard => t.locked_card_password,
@@ -316,6 +309,10 @@ mod tests {
             account: Account {
                 email: "a@b.example".to_owned(),
                 channel: Channel::Email.into(),
+                authenticators: vec![Authenticator {
+                    channel: Channel::Email.into(),
+                    ..Authenticator::default()
+                }],
                 ..Account::default()
             },
             pending: Vec::new(),

@@ -174,7 +174,7 @@ async fn show_confirmation(v: &Visit, question: &wire::Refusal, resume_url: &str
         t: UserTexts::get(v.language()),
         s: SsoTexts::get(v.language()),
         question,
-        user_id: cookie.known_name(),
+        user_id: &cookie.user_name,
         resume_url,
     };
     let mut response = v.page(page.s.confirm_title, Width::Narrow, &page).await?;

@@ -87,7 +87,7 @@ pub(super) async fn begin(v: Visit) -> Reply {
         warning,
         detail: &checked.problem,
         is_elsewhere: checked.is_elsewhere,
-        user_id: cookie.map(crate::web::LoginCookie::known_name),
+        user_id: cookie.map(|cookie| cookie.user_name.as_str()),
     };
     let mut response = v.page(v.common().log_out, Width::Narrow, &page).await?;
     *response.status_mut() = status;

@@ -1,7 +1,6 @@
 //! The picture at the top of the status page: the way in, the centres, the witness and the links.
 
 use askama::Template;
-use proto::health::has_quorum;
 use proto::health::hosts::HostNames;
 use proto::operator::v1::{
     CentreRole, CentreStatus, GetStatusResponse, NodeStatus, PartKind, PartState, PartStatus,
@@ -84,7 +83,6 @@ impl<'a> State<'a> {
 }
 
 impl<'a> Picture<'a> {
-    /// Nodes before release 0.6.0 send no `parts`. The picture then has what `status` shows.
     pub(super) fn new(
         t: &'a StatusTexts,
         status: &'a GetStatusResponse,
@@ -92,7 +90,10 @@ impl<'a> Picture<'a> {
     ) -> Self {
         let reported = |kind| {
             let part = parts.iter().find(|part| part.kind() == kind);
-            part.map(|part| State::from_part(t, part))
+            part.map_or_else(
+                || State::new(t, PartState::Unspecified),
+                |part| State::from_part(t, part),
+            )
         };
         let mut centres: Vec<_> = status.centres.iter().collect();
         centres.sort_by_key(|centre| centre.role() != CentreRole::Primary);
@@ -112,14 +113,12 @@ impl<'a> Picture<'a> {
             CentreBox {
                 name: &centre.centre,
                 role,
-                state: reported(kind).unwrap_or_else(|| centre_state(t, status, centre)),
+                state: reported(kind),
                 hosts: nodes
                     .filter(|node| node.centre == centre.centre)
                     .map(|node| (hosts.of_node(node).to_owned(), host_state(t, node)))
                     .collect(),
-                witness_link: status.witness.as_ref().map(|_| {
-                    reported(link).unwrap_or_else(|| State::new(t, witness_link(status, centre)))
-                }),
+                witness_link: status.witness.as_ref().map(|_| reported(link)),
             }
         };
         let way_in = [
@@ -134,10 +133,8 @@ impl<'a> Picture<'a> {
                 .into_iter()
                 .map(|(title, kind)| Stop::new(t, title, kind, parts))
                 .collect(),
-            link: (centres.len() > 1)
-                .then(|| reported(PartKind::Link).unwrap_or_else(|| link_state(t, status))),
-            witness: (status.witness.as_ref())
-                .map(|_| reported(PartKind::Witness).unwrap_or_else(|| witness_state(t, status))),
+            link: (centres.len() > 1).then(|| reported(PartKind::Link)),
+            witness: status.witness.as_ref().map(|_| reported(PartKind::Witness)),
             centres: centres.into_iter().map(centre_box).collect(),
         }
     }
@@ -189,65 +186,6 @@ fn host_state(t: &StatusTexts, node: &NodeStatus) -> State<'static> {
     State::with_words(t, state, words)
 }
 
-fn centre_state(
-    t: &StatusTexts,
-    status: &GetStatusResponse,
-    centre: &CentreStatus,
-) -> State<'static> {
-    if !has_quorum(&status.nodes, &centre.centre) {
-        return State::with_words(t, PartState::Down, t.unreachable);
-    }
-    let mut nodes = status.nodes.iter();
-    let state = if nodes.any(|node| node.centre == centre.centre && !node.reachable) {
-        PartState::Impaired
-    } else {
-        PartState::Working
-    };
-    let words = if centre.serving {
-        t.serving
-    } else {
-        t.not_serving
-    };
-    State::with_words(t, state, words)
-}
-
-/// One node's view does not show whether a silent centre is off, or the link is cut.
-fn link_state(t: &StatusTexts, status: &GetStatusResponse) -> State<'static> {
-    let is_reached = |centre: &CentreStatus| {
-        let mut nodes = status.nodes.iter();
-        nodes.any(|node| node.centre == centre.centre && node.reachable)
-    };
-    if status.centres.iter().all(is_reached) {
-        State::new(t, PartState::Working)
-    } else {
-        State::new(t, PartState::Unspecified)
-    }
-}
-
-/// Whether the centre's nodes can use the witness, as far as they are reachable.
-fn witness_link(status: &GetStatusResponse, centre: &CentreStatus) -> PartState {
-    let problems: Vec<&str> = (status.nodes.iter())
-        .filter(|node| node.centre == centre.centre && node.reachable)
-        .filter_map(|node| node.witness_problem.as_deref())
-        .collect();
-    match problems.iter().filter(|text| text.is_empty()).count() {
-        _ if problems.is_empty() => PartState::Unspecified,
-        0 => PartState::Down,
-        working if working < problems.len() => PartState::Impaired,
-        _ => PartState::Working,
-    }
-}
-
-fn witness_state(t: &StatusTexts, status: &GetStatusResponse) -> State<'static> {
-    let mut links = status.centres.iter().map(|it| witness_link(status, it));
-    let is_used_here = (status.witness.as_ref()).is_some_and(|it| it.problem.is_empty());
-    if is_used_here || links.any(|link| matches!(link, PartState::Working | PartState::Impaired)) {
-        State::new(t, PartState::Working)
-    } else {
-        State::with_words(t, PartState::Down, t.unreachable)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proto::operator::v1::WitnessStatus;
@@ -267,7 +205,6 @@ mod tests {
             centre: centre.to_owned(),
             peer_address: format!("{centre}-1:7440"),
             reachable: true,
-            witness_problem: Some(String::new()),
             ..NodeStatus::default()
         };
         GetStatusResponse {
@@ -350,22 +287,12 @@ mod tests {
     }
 
     #[test]
-    fn without_parts_only_what_the_status_shows_is_claimed() {
-        let mut status = status();
-        status.nodes[0].witness_problem = Some("timed out".to_owned());
-        status.witness.as_mut().unwrap().problem = "timed out".to_owned();
+    fn a_part_that_is_not_reported_is_not_checked() {
+        let status = status();
         let picture = Picture::new(texts(), &status, &[]);
-        assert_eq!(shown(picture.witness.as_ref()), ("good", "Working"));
-        let east = picture.centres[0].witness_link.as_ref();
-        assert_eq!(shown(east), ("bad", "Down"));
-        assert_eq!(picture.render().unwrap().matches("Not checked").count(), 4);
-
-        status.nodes[1].reachable = false;
-        let picture = Picture::new(texts(), &status, &[]);
-        let west = &picture.centres[1];
-        assert_eq!(shown(Some(&west.state)), ("bad", "Unreachable"));
+        assert_eq!(shown(Some(&picture.centres[0].state)).1, "Not checked");
         assert_eq!(shown(picture.link.as_ref()).1, "Not checked");
-        assert_eq!(shown(west.witness_link.as_ref()).1, "Not checked");
+        assert_eq!(shown(picture.witness.as_ref()).1, "Not checked");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use askama::Template;
 use jiff::tz::TimeZone;
 use proto::health::hosts::HostNames;
-use proto::health::{self, Code, has_quorum, reader};
+use proto::health::{self, Code, has_quorum};
 use proto::operator::v1::{
     CentreRole, CentreStatus, GetStatusResponse, LineRole, LineStatus, NodeStatus, PlanStage,
     PromotionOutlook, ProtectionMode, ProtectionStatus, Session, Verdict,
@@ -141,7 +141,7 @@ impl<'a> Overview<'a> {
         let hosts = HostNames::from_nodes(&status.nodes);
         let assessment = AssessmentView::new(
             t,
-            hosts.in_assessment(reader::assessment(status).into_owned()),
+            hosts.in_assessment(status.assessment.clone().unwrap_or_default()),
         );
         let parts = status.assessment.as_ref().map_or(&[][..], |it| &it.parts);
         let is_service_down = assessment.has(Code::ServiceDown);
@@ -407,11 +407,26 @@ fn number(value: Option<u64>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use proto::operator::v1::{
+        AnswerState, Assessment, FindingImpact, HealthAnswer, HealthFinding, LossPrediction,
+        NextStep,
+    };
+
     use super::*;
     use crate::i18n::Language;
 
-    fn page(now: i64, serving: bool, reasons: &[&str]) -> String {
-        render(&snapshot(now, serving, reasons))
+    fn page(now: i64, serving: bool, findings: &[HealthFinding]) -> String {
+        render(&snapshot(now, serving, findings))
+    }
+
+    fn finding(code: Code, impact: FindingImpact, observed: &str) -> HealthFinding {
+        HealthFinding {
+            code: code.to_string(),
+            impact: impact.into(),
+            observed: observed.to_owned(),
+            runbook: code.runbook().to_owned(),
+            ..HealthFinding::default()
+        }
     }
 
     fn render(snapshot: &Snapshot) -> String {
@@ -421,7 +436,7 @@ mod tests {
     }
 
     /// The status at second `now`, with one open session from second 100 to 200.
-    fn snapshot(now: i64, serving: bool, reasons: &[&str]) -> Snapshot {
+    fn snapshot(now: i64, serving: bool, findings: &[HealthFinding]) -> Snapshot {
         let at = |seconds| Some(prost_types::Timestamp { seconds, nanos: 0 });
         let session = Session {
             session: "S1".to_owned(),
@@ -436,7 +451,10 @@ mod tests {
             status: GetStatusResponse {
                 clock_time: at(now),
                 session: Some(session.clone()),
-                reasons: reasons.iter().map(|text| (*text).to_owned()).collect(),
+                assessment: Some(Assessment {
+                    findings: findings.to_vec(),
+                    ..Assessment::default()
+                }),
                 ..GetStatusResponse::default()
             },
             sessions: vec![session],
@@ -465,7 +483,8 @@ mod tests {
         let shown = render(&healthy);
         assert!(shown.contains(">Warning</h2>") && shown.contains("this page: 1"));
 
-        let mut paused = snapshot(150, true, &["CODES_PAUSED: until later"]);
+        let pause = finding(Code::CodesPaused, FindingImpact::Attention, "until later");
+        let mut paused = snapshot(150, true, &[pause]);
         paused.status.set_verdict(Verdict::Warning);
         assert!(render(&paused).contains(">Codes are refused"));
     }
@@ -487,29 +506,40 @@ mod tests {
 
     #[test]
     fn only_an_outage_says_that_people_cannot_log_in() {
-        let other = "node 2 cannot be reached";
-        assert!(!page(150, true, &[other]).contains("cannot log in"));
+        let observed = "node 2 cannot be reached";
+        let other = finding(Code::NodeUnreachable, FindingImpact::Redundancy, observed);
+        assert!(!page(150, true, std::slice::from_ref(&other)).contains("cannot log in"));
 
-        let reason = "SERVICE_DOWN: no leader: restart it; see docs/runbooks/nodes.md";
-        let shown = page(150, false, &[reason, other]);
+        let step = NextStep {
+            text: "restart it".to_owned(),
+            ..NextStep::default()
+        };
+        let outage = HealthFinding {
+            runbook: "docs/runbooks/promotion.md".to_owned(),
+            next: Some(step.clone()),
+            ..finding(Code::ServiceDown, FindingImpact::Service, "no leader")
+        };
+        let mut found = snapshot(150, false, &[outage, other]);
+        let assessment = found.status.assessment.as_mut().unwrap();
+        assessment.next = Some(step);
+        assessment
+            .login
+            .get_or_insert_default()
+            .set_state(AnswerState::No);
+        let shown = render(&found);
         for text in [
             "People cannot log in",
             ">no leader<",
             ">restart it<",
-            "<a href=\"/docs/runbooks/nodes.md\">",
-            other,
+            "<a href=\"/docs/runbooks/promotion.md\">",
+            observed,
         ] {
             assert_eq!(shown.matches(text).count(), 1, "{text}: {shown}");
         }
-        let from_older_node = page(150, false, &["SERVICE_DOWN: no leader: restore its nodes"]);
-        assert!(from_older_node.contains(Code::ServiceDown.runbook()));
     }
 
     #[test]
     fn any_unplanned_no_is_an_outage_and_its_step_is_shown_once() {
-        use proto::operator::v1::{
-            AnswerState, Assessment, FindingImpact, HealthAnswer, HealthFinding, NextStep,
-        };
         let step = NextStep {
             text: "register <b>web-2</b> at node 4001".to_owned(),
             ..NextStep::default()
@@ -546,12 +576,12 @@ mod tests {
 
     #[test]
     fn the_page_shows_the_nodes_answers_step_and_predictions() {
-        use proto::operator::v1::{Assessment, HealthAnswer, LossPrediction, NextStep};
         let answer = |text: &str| HealthAnswer {
             text: text.to_owned(),
             ..HealthAnswer::default()
         };
-        let mut found = snapshot(150, true, &["SERVICE_DOWN: a reason is not read"]);
+        let mut found = snapshot(150, true, &[]);
+        found.status.reasons = vec!["SERVICE_DOWN: a reason is not read".to_owned()];
         found.status.assessment = Some(Assessment {
             login: Some(answer("Yes, at east.")),
             protection: Some(answer("No, since 03:12.")),

@@ -125,11 +125,8 @@ async fn own_authenticators(
     v: &Visit,
     login: &Login,
 ) -> Result<Vec<ExistingAuthenticator>, Failure> {
-    match authenticators::list(v, login).await {
-        Ok(own) => Ok(own.authenticators.iter().map(recovery::summarise).collect()),
-        Err(failure) if failure.needs_upgrade() => Ok(Vec::new()),
-        Err(failure) => Err(failure),
-    }
+    let own = authenticators::list(v, login).await?;
+    Ok(own.authenticators.iter().map(recovery::summarise).collect())
 }
 
 pub(super) async fn show_password(v: Visit) -> Reply {
@@ -265,7 +262,7 @@ pub(super) async fn show_logout(v: Visit) -> Reply {
     let page = LogoutPage {
         v: &v,
         t,
-        user_id: cookie.known_name(),
+        user_id: &cookie.user_name,
         back: match destination.as_str() {
             "" => v.area().start(),
             destination => destination,

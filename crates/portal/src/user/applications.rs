@@ -35,7 +35,7 @@ pub(super) async fn list(
     let request = ListOwnApplicationsRequest {
         access_token: login.token.clone(),
     };
-    // A node of an earlier release has no such list, and the page can do without it.
+    // The page can do without the list if this call fails.
     let own = v.read(request).await.unwrap_or_default();
     let reached = login.functions_open.then_some(login.scopes.as_slice());
     let rows = merge(

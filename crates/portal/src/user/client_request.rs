@@ -23,7 +23,6 @@ pub(crate) struct ClientRequest {
     /// The only acceptable login method, if there is one.
     pub(crate) method: i32,
     /// Whether only a passkey or a card is acceptable.
-    #[serde(default)]
     pub(crate) phishing_resistant: bool,
     pub(crate) login_hint: String,
     /// The cluster's time of the request's first arrival, in seconds and nanoseconds.

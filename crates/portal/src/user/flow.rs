@@ -44,7 +44,6 @@ pub(super) struct Flow {
     pub(super) destination: String,
     pub(super) step: FlowStage,
     /// The number of codes and proofs that the cluster has rejected at this stage.
-    #[serde(default)]
     pub(super) rejections: u8,
     saved: i64,
 }
@@ -111,7 +110,6 @@ pub(super) struct PendingProof {
     /// When the mailed code expires, in milliseconds since 1970.
     pub(super) expires_ms: Option<u64>,
     /// Whether the cluster has already refused an app's code as too weak.
-    #[serde(default)]
     pub(super) refuses_code: bool,
     /// The mailed code as typed, while the browser visits the card listener.
     pub(super) code: String,
@@ -132,7 +130,6 @@ pub(super) struct AcceptedCode {
     /// The channel that the person chose, or that the account keeps.
     pub(super) channel: Option<i32>,
     /// Whether a password is not enough to set up a passkey.
-    #[serde(default)]
     pub(super) passkey_required: bool,
 }
 
@@ -168,7 +165,6 @@ pub(super) struct PendingEnrolment {
     /// The browser's options for the new passkey or, if only the password is set, for an existing one.
     pub(super) passkey: Option<Value>,
     /// In a recovery, or a compromised password's reset, the authenticators that may be kept.
-    #[serde(default)]
     pub(super) existing: Vec<ExistingAuthenticator>,
     /// Whether it replaces an authenticator that the person has reported as lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -242,7 +238,6 @@ pub(super) struct PendingStepUp {
     pub(super) card_url: Option<String>,
     /// The browser's options, if a passkey is offered.
     pub(super) passkey: Option<Value>,
-    #[serde(default)]
     pub(super) refuses_code: bool,
     pub(super) operation: Operation,
 }

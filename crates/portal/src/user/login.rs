@@ -436,7 +436,7 @@ async fn replace(v: &Visit, earlier: &str, new: &str) -> Result<(), Failure> {
         previous_token: earlier.to_owned(),
     };
     match v.call(request).await {
-        // An older node, or a cluster in the middle of an upgrade, refuses the call.
+        // The earlier login must end even if the new one cannot take over its clients.
         Err(Failure::Cluster(error)) if !error.is_transient() => {
             v.call_as(earlier, LogoutRequest::default()).await.map(drop)
         }

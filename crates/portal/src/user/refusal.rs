@@ -57,7 +57,7 @@ impl Refusal<'_> {
             title,
             text,
             refusal: self,
-            user_id: cookie.map(crate::web::LoginCookie::known_name),
+            user_id: cookie.map(|cookie| cookie.user_name.as_str()),
         };
         let mut response = v.page(title, Width::Narrow, &page).await?;
         *response.status_mut() = status;

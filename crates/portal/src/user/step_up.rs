@@ -67,7 +67,6 @@ pub(crate) async fn begin(v: &Visit, login: &Login, operation: Operation, origin
     let challenge = begun
         .passkey_challenge
         .filter(|_| act != StepUpAct::ConfirmEmail);
-    // A node of an earlier release sets neither field.
     let refuses_code = challenge.is_some() && !begun.accepts_code;
     let passkey = passkey::request_options(v, challenge).await;
     if refuses_code && passkey.is_none() && card_url.is_none() {

@@ -61,12 +61,6 @@ impl Failure {
         matches!(self, Self::Cluster(error) if error.is(reason))
     }
 
-    /// Whether the call needs a later release than some node runs.
-    pub(crate) fn needs_upgrade(&self) -> bool {
-        self.is(ErrorReason::UpgradeIncomplete)
-            || matches!(self, Self::Cluster(error) if error.code() == tonic::Code::Unimplemented)
-    }
-
     /// Whether the call may have been executed, although its response is lost. A pause of codes is
     /// left out, because its own advice still holds.
     pub(crate) fn lost_response(&self) -> bool {

@@ -72,7 +72,6 @@ pub(super) struct FormToken {
     /// Identifies the login that the page was shown to; empty if there was none.
     pub(super) login: String,
     /// The resource name of that login's account.
-    #[serde(default)]
     pub(super) account: String,
     /// The page that holds the form. An error leads back to it. Its `next` parameter can be long,
     /// so it is left out here, and restored from the URL that the form is sent to.

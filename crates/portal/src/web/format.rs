@@ -8,7 +8,7 @@ use crate::i18n::CommonTexts;
 /// Stands in for a missing value.
 pub(crate) const NONE: &str = "–";
 
-/// The time zone of a cluster that reports none, as release 0.1.0 does.
+/// The preset's time zone, which applies until the cluster has reported its own.
 pub(crate) const DEFAULT_ZONE: &str = "Asia/Hong_Kong";
 /// Later times mean "never": an always-open session that no drill follows closes around 9000.
 const YEAR_MAX: i16 = 8000;

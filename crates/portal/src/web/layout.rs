@@ -54,7 +54,6 @@ pub struct Notice {
     /// An activation code to show once.
     pub(crate) secret: String,
     /// The errors of single fields, which replace `text`.
-    #[serde(default)]
     pub(crate) fields: Vec<FieldError>,
 }
 

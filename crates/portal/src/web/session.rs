@@ -37,15 +37,8 @@ impl Area {
 
     /// Returns the area whose logins can have the scope, or `None` if the cluster has no such scope.
     pub(crate) fn from_scope(scope: &str, institution: Option<&Institution>) -> Option<Self> {
-        let is_dms = match institution {
-            Some(institution) => {
-                let mut scopes = institution.scopes.iter();
-                scopes.find(|known| known.scope == scope)?.portal() == Portal::Dms
-            }
-            // Release 0.1.0 has only the preset's scopes.
-            None => scope == "security-management",
-        };
-        Some(if is_dms { Self::Dms } else { Self::Ccms })
+        let mut scopes = institution?.scopes.iter();
+        Self::from_portal(scopes.find(|known| known.scope == scope)?.portal())
     }
 
     /// The prefix of the area's paths.
@@ -88,27 +81,16 @@ pub(crate) struct LoginCookie {
     pub(crate) scopes: Vec<String>,
     pub(crate) needs_setup: bool,
     /// The person's and the firm's name at the time of the login.
-    #[serde(default)]
     pub(crate) name: String,
-    #[serde(default)]
     pub(crate) firm: String,
-    /// Read it with `known_name`. Nodes and portals of earlier releases leave it empty.
-    #[serde(default)]
+    /// The name by which the person knows the account: the login name, or else the user id.
     pub(crate) user_name: String,
 }
 
 impl LoginCookie {
-    /// The name by which the person knows the account: the login name, or else the user id.
-    pub(crate) fn known_name(&self) -> &str {
-        match self.user_name.as_str() {
-            "" => format::last_segment(&self.account),
-            name => name,
-        }
-    }
-
     /// Whether a typed name is this account's user id or login name.
     pub(crate) fn has_name(&self, typed: &str) -> bool {
-        let names = [format::last_segment(&self.account), self.known_name()];
+        let names = [format::last_segment(&self.account), &self.user_name];
         names
             .iter()
             .any(|name| name.to_uppercase() == typed.to_uppercase())
@@ -132,7 +114,7 @@ pub(crate) struct Login {
     pub(crate) needs_setup: bool,
     pub(crate) name: String,
     pub(crate) firm: String,
-    /// See `LoginCookie::known_name`.
+    /// See `LoginCookie::user_name`.
     pub(crate) known_name: String,
     /// Whether this administrator's account must not administer: an auditor, or hotline staff.
     pub(crate) is_staff: bool,
@@ -150,7 +132,7 @@ pub(crate) struct Login {
 impl Login {
     pub(crate) fn new(cookie: LoginCookie, token: Introspection) -> Self {
         Self {
-            known_name: cookie.known_name().to_owned(),
+            known_name: cookie.user_name,
             is_staff: token.staff,
             token: cookie.token,
             needs_setup: cookie.needs_setup,

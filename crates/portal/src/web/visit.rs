@@ -298,7 +298,7 @@ impl Visit {
                 context.jar.remove(UnsentForm::COOKIE);
             }
             layout.user = Some(HeaderUser {
-                id: cookie.known_name(),
+                id: &cookie.user_name,
                 name: &cookie.name,
                 firm: &cookie.firm,
                 base: self.base(),
@@ -339,8 +339,6 @@ impl Visit {
         let request = proto::admin::v1::ListChangeRequestsRequest {
             parent: format!("participants/{firm}"),
             count_only: true,
-            // A node of an earlier release returns a page instead of the number.
-            page_size: 1,
             ..Default::default()
         };
         match self.call_as(&cookie.token, request).await {
@@ -385,7 +383,7 @@ impl Visit {
 
     /// The page on which the person who is logged in resets a forgotten password.
     pub(crate) fn forgot_url(&self) -> String {
-        let user = self.login_cookie().map_or("", LoginCookie::known_name);
+        let user = self.login_cookie().map_or("", |cookie| &cookie.user_name);
         format::url(&format!("{}/forgot", self.base()), &[("user", user)])
     }
 

@@ -8,7 +8,6 @@ use crate::operator::v1::{
 
 mod code;
 pub mod hosts;
-pub mod reader;
 pub mod views;
 
 pub use code::Code;

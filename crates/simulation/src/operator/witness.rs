@@ -119,7 +119,7 @@ async fn change_mode(node: &Node, shared: &Shared, state: &State) -> ActionResul
     ];
     others.retain(|mode| *mode != settings.mode);
     settings.mode = one_of(&others).unwrap_or(settings.mode);
-    let settings = settings.with_all_powers(state.rules());
+    let settings = settings.with_all_powers();
     set(node, shared, state, settings).await?;
     Ok(Some("changed the mode of the witness"))
 }

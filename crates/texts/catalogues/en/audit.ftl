@@ -13,7 +13,6 @@ event-authenticator = Authenticator: { $kind }.
 event-application = Application: { $id }.
 event-role = Role: { $role }.
 event-reference = Reference: { $digits }.
-event-wrong-password = The password was wrong, or the login method was locked or not set up.
 event-not-accepted = The password, code, passkey or smartcard was not accepted.
 event-refused = The service refused it. For support, the code is { $code }.
 

@@ -5,7 +5,6 @@ desk-look-up = Look up
 desk-lead = Ask for the twelve digits on the person's error page. Check who is calling before you say whether a password was right. Every look-up is recorded.
 desk-bad-query = Enter a reference of twelve digits, a person's name, or one user ID or login name.
 desk-too-many = You have reached the limit of look-ups for this hour. Try again later, or ask a colleague.
-desk-needs-upgrade = Look-ups work once the service's upgrade is complete.
 desk-unknown = Nothing was found among the people whom you can look up. Check each character. If a reference is right, the person may have mistyped their user ID when logging in: look up the ID. For an e-mail, look up the account that it names, not its reference.
 desk-partial = Not every audit record could be searched, so attempts may be missing.
 desk-matches = People with this name

@@ -13,7 +13,6 @@ event-authenticator = 驗證器：{ $kind }。
 event-application = 應用系統：{ $id }。
 event-role = 角色：{ $role }。
 event-reference = 參考編號：{ $digits }。
-event-wrong-password = 密碼錯誤，或該登入方式已鎖定或尚未設定。
 event-not-accepted = 密碼、驗證碼、通行密鑰或聰明卡未獲接納。
 event-refused = 系統拒絕了此操作。查詢時請提供代碼 { $code }。
 

@@ -40,7 +40,7 @@ impl Operator {
     }
 
     /// Returns the restrictions and roles of the record that `act` would replace, as the node reports
-    /// them. A node of an earlier release reports none.
+    /// them.
     ///
     /// # Errors
     /// The node's refusal.
@@ -52,15 +52,12 @@ impl Operator {
             id: act.id(),
             preview_act: encode(act),
         };
-        match self
-            .approvals()
-            .list_approvals(self.request(message, None))
-            .await
-        {
-            Ok(response) => Ok(response.into_inner().access_changes),
-            Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
-            Err(status) => Err(refusal::read_failure(status)),
-        }
+        let request = self.request(message, None);
+        let response = self.approvals().list_approvals(request).await;
+        Ok(response
+            .map_err(refusal::read_failure)?
+            .into_inner()
+            .access_changes)
     }
 
     /// Prints the effect of `act` on access, unless `approval sign` has done so.

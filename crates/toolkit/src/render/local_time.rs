@@ -22,7 +22,7 @@ pub fn zone() -> Zone {
     ZONE.read().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-/// Adopts the zone that a node reported. Nodes of release 0.1.0 report none.
+/// Adopts the zone that a node reported. A name that this binary does not know changes nothing.
 pub fn set_zone(name: &str) {
     let mut current = ZONE.write().unwrap_or_else(PoisonError::into_inner);
     if current.name() != name

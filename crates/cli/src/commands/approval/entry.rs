@@ -153,10 +153,6 @@ impl Listing {
         if errors.len() < nodes.len() {
             return Ok(listing);
         }
-        if errors.iter().any(|one| one.code() == Code::Unimplemented) {
-            let what = "the nodes run a release that cannot list waiting operations";
-            return Err(Failure::pre_check(what).next("repeat the first operator's whole command"));
-        }
         // A refusal says more than a node that is down.
         errors.sort_by_key(|one| one.code() != Code::Unavailable);
         let last = errors.pop();

@@ -42,7 +42,7 @@ pub async fn run(flags: &Connection, output: Output) -> Result<(), Failure> {
     listing.add_callers(&node).await?;
     listing.add_logins(&node).await?;
     let mut missing = listing.add_nodes(&node, flags).await?;
-    // A node of an earlier release lacks this service.
+    // Unlike the settings above, these need a leader on the main line.
     if let Err(failure) = listing.add_retention(&node).await {
         missing.push(listing.unknown("retention", &failure));
     }
@@ -285,7 +285,7 @@ async fn node_settings(flags: &Connection, number: u64) -> Result<Table, Failure
     let mut settings = parse(&list_nodes(&node).await?.settings_toml, "node settings")?;
     if settings.remove("node").is_none() {
         return Err(Failure::pre_check(
-            "a node reports its settings only to operators, and only from release 0.4.0",
+            "a node reports its settings only to operators",
         ));
     }
     let status = node.status().await?;

@@ -9,7 +9,6 @@ mod reviewed;
 pub mod revocation;
 mod suspension;
 pub mod token;
-pub(super) mod wording;
 
 use proto::ErrorReason;
 

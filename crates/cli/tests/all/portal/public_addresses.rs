@@ -237,10 +237,10 @@ fn the_status_page_probes_the_portal_unviewed_and_without_any_node() {
         "No: the portal {url} is behind a proxy that refuses POST requests (HTTP status 404)."
     );
     wait_for_answer(&cluster, LOSS, &no);
-    // The routes of release 0.5.0.
+    // This proxy hides the readiness probe, so nobody can tell whether the portal works.
     proxy.lead_to(web_server(&[("/livez", "alive\n"), ("/", "Log in")]));
-    let older = "Yes, at east. Not checked: an older portal's access to the nodes.";
-    wait_for_answer(&cluster, DONE, older);
+    let no = format!("No: the portal {url} leads to no working portal (HTTP status 404).");
+    wait_for_answer(&cluster, LOSS, &no);
 
     proxy.lead_to(pages);
     wait_for_gauge(1);

@@ -116,13 +116,13 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Returns these settings with every power that their mode and the rules allow.
+    /// Returns these settings with every power that their mode allows.
     #[must_use]
-    pub fn with_all_powers(self, rules: Rules) -> Self {
+    pub fn with_all_powers(self) -> Self {
         let is_automatic = self.mode == WitnessMode::Automatic;
         Self {
-            unattended: is_automatic && rules.runs_unattended(),
-            protects_drills: is_automatic && rules.protects_drills(),
+            unattended: is_automatic,
+            protects_drills: is_automatic,
             ..self
         }
     }

@@ -102,7 +102,7 @@ impl<'a> RestoreRun<'a> {
         let profile = Profile::read(&flags.connection.profile)?;
         profile.actor(flags.connection.operator.as_deref())?;
         let cluster = profile.cluster().to_string();
-        let production = submit::connect(&flags.connection).await;
+        let production = Operator::connect(&flags.connection).await;
         if production.is_err() {
             // The cluster's zone is unknown until the backup is open.
             local_time::use_utc();

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use domain::apply::rules;
 use domain::drill::DrillKind;
 use evidence::Assessment;
 use toolkit::args::Connection;
@@ -18,24 +17,13 @@ use crate::report::{Subject, publish};
 /// One run submits at most this many earlier records.
 const EARLIER_MAX: usize = 100;
 
-/// Connects to production, if it knows restore drills. An older node would sign the record as that
-/// of another kind of drill.
-pub(super) async fn connect(connection: &Connection) -> Result<Operator, Failure> {
-    let node = Operator::connect(connection).await?;
-    if node.status().await?.rules_version < rules::V8 {
-        let what = "restore drills need a cluster whose upgrade is complete";
-        return Err(Failure::pre_check(what).next("see tidemark status"));
-    }
-    Ok(node)
-}
-
 /// Writes the run's evidence, unless it exists, and records the result. Returns new evidence.
 pub(super) async fn submit(
     connection: &Connection,
     folder: &Folder,
     journal: &mut Journal,
 ) -> Result<Option<Assessment>, Failure> {
-    connect(connection).await?;
+    Operator::connect(connection).await?;
     let (result, assessment) = match journal.outcome.clone() {
         Some(earlier) => (earlier, None),
         None => {

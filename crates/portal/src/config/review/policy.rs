@@ -82,10 +82,9 @@ pub(super) fn compare(config: &Config, landing: &ListLandingOptionsResponse, rev
         review.warning("public_url", problem);
     }
     cards(config, landing, review);
-    // Earlier releases do not report the registration.
     let registered = Vec::from_iter(landing.front_end_portals());
     for (portal, people) in [(Portal::Ccms, "users"), (Portal::Dms, "administrators")] {
-        if !registered.is_empty() && !registered.contains(&portal) {
+        if !registered.contains(&portal) {
             let problem = format!(
                 "its registration does not let {people} log in; see `tidemark caller list`"
             );

@@ -105,10 +105,8 @@ fn matching_cluster() -> ListLandingOptionsResponse {
 #[test]
 fn each_feature_that_the_clusters_settings_disable_here_is_one_warning() {
     type Change = fn(&mut ListLandingOptionsResponse);
-    let cases: [(Change, &str); 7] = [
+    let cases: [(Change, &str); 6] = [
         (|_| {}, ""),
-        // An earlier release reports none of this.
-        (|it| *it = ListLandingOptionsResponse::default(), ""),
         (
             |it| it.passkey_origins[0].push_str(":8443"),
             "public_url: the policy's passkeys.origins lacks https://login.example,",

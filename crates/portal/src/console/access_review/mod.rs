@@ -150,7 +150,6 @@ async fn show(v: Visit) -> Reply {
         ReviewTexts::get(language),
     );
     let progress = ReviewProgress::read(&v, &login).await?;
-    let progress = progress.ok_or(Failure::Invalid(l.after_upgrade))?;
     let batches = waiting_batches(&v, &login, r).await?;
     let found = read_page(&v, &login).await?;
     let reviews = &found.account_reviews;
@@ -235,9 +234,6 @@ async fn submit(v: Visit) -> Reply {
         }
         Err(failure) if failure.is(ErrorReason::TooMany) => {
             return Err(Failure::Invalid(r.too_many_waiting));
-        }
-        Err(failure) if failure.needs_upgrade() => {
-            return Err(Failure::Invalid(ListTexts::get(v.language()).after_upgrade));
         }
         made => made?,
     };

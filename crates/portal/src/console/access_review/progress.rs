@@ -22,19 +22,12 @@ pub(in crate::console) struct ReviewProgress {
 }
 
 impl ReviewProgress {
-    /// Returns `None` if the node is of an earlier release.
-    pub(in crate::console) async fn read(
-        v: &Visit,
-        login: &Login,
-    ) -> Result<Option<Self>, Failure> {
+    pub(in crate::console) async fn read(v: &Visit, login: &Login) -> Result<Self, Failure> {
         let request = ListAccessReviewsRequest {
             parent: login.participant(),
             ..Default::default()
         };
-        let mut found = match v.call_as(&login.token, request).await {
-            Err(failure) if failure.needs_upgrade() => return Ok(None),
-            found => found?.access_reviews,
-        };
+        let mut found = v.call_as(&login.token, request).await?.access_reviews;
         let staff = found.pop().and_then(|one| one.staff).unwrap_or_default();
         let (language, r) = (v.language(), ReviewTexts::get(v.language()));
         let is_done = (staff.open_count, staff.waiting_count) == (0, 0) && !staff.overdue;
@@ -57,13 +50,13 @@ impl ReviewProgress {
             [staff.confirmed_count, staff.open_count, staff.waiting_count]
                 .map(|count| language.number(count));
         let counts = r.counts(&confirmed, &open, &waiting);
-        Ok(Some(Self {
+        Ok(Self {
             state: Tag::new(state, tone),
             is_wanted: !staff.due_date.is_empty() || staff.waiting_count > 0,
             unconfirmed: staff.open_count.saturating_add(staff.waiting_count),
             tone,
             summary: language.sentences(&Vec::from_iter(due.into_iter().chain([counts]))),
             is_done,
-        }))
+        })
     }
 }

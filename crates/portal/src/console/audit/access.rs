@@ -1,7 +1,6 @@
 //! The firm's access report for any date, and its administrators.
 
 use askama::Template;
-use proto::account::v1::AccountClass;
 use proto::admin::v1::SearchAccountsRequest;
 use proto::audit::v1::ExportAccessReportRequest;
 use proto::audit::v1::export_access_report_request::When;
@@ -52,14 +51,6 @@ async fn page(
         ..Default::default()
     };
     let found = v.call_as(&login.token, request).await?;
-    // A node of an earlier release ignores the filter.
-    if found
-        .accounts
-        .iter()
-        .any(|one| one.account_class() == AccountClass::User)
-    {
-        return Err(Failure::Invalid(l.after_upgrade));
-    }
     let rows = found
         .accounts
         .iter()
@@ -112,12 +103,6 @@ pub(in crate::console) async fn download(v: Visit) -> Reply {
                 None,
             )
             .await;
-        }
-        Err(error)
-            if error.code() == tonic::Code::Unimplemented
-                || error.is(ErrorReason::UpgradeIncomplete) =>
-        {
-            return Err(Failure::Invalid(l.after_upgrade));
         }
         found => found?.ok_or(Failure::Invalid(
             ConsoleTexts::get(v.language()).export_too_large,

@@ -178,7 +178,6 @@ pub(in crate::console) async fn show(v: Visit) -> Reply {
             Err(failure) if failure.is(ErrorReason::RateLimited) => {
                 errors.0.push(("q", d.too_many))
             }
-            Err(failure) if failure.needs_upgrade() => errors.0.push(("q", d.needs_upgrade)),
             Err(failure) => return Err(failure),
         }
     }

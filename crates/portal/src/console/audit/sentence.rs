@@ -133,8 +133,6 @@ fn cause(language: Language, event: &AuditEvent) -> String {
     let known = language.find(&format!("cause-{}", event.refusal), &[]);
     match (known, event.refusal.as_str()) {
         (Some(text), _) => text,
-        // Only a node of release 0.4.0 still reports this.
-        (None, "") if event.kind == "LoginBegun" => texts.wrong_password.to_owned(),
         (None, "") => texts.not_accepted.to_owned(),
         (None, code) => texts.refused(code),
     }

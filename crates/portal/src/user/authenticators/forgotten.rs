@@ -133,11 +133,14 @@ async fn begin(
         ..Default::default()
     };
     let begun = v.call(request).await?;
-    // A passkey needs no typed name, and a node of an earlier release returns only the id.
-    let mut names = [user_id, &begun.user_name].into_iter();
-    let name = names.find(|name| !name.is_empty());
+    // A passkey needs no typed name.
+    let name = if user_id.is_empty() {
+        &begun.user_name
+    } else {
+        user_id
+    };
     Ok(PendingReset {
-        user_id: name.unwrap_or(&begun.user_id).to_owned(),
+        user_id: name.to_owned(),
         token: begun.reset_token,
     })
 }

@@ -27,7 +27,7 @@ use crate::web::{Failure, Login, Reply, Visit, Width, format};
 const AUTHENTICATORS_MAX: usize = 10;
 const NAME_CHARS_MAX: usize = 40;
 
-/// The features that this portal can offer now. A cluster of an earlier release has none.
+/// The features that this portal can offer now.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Features {
     /// Whether passkeys work at this portal's origin.

@@ -154,10 +154,6 @@ pub(in crate::user) fn summarise(one: &Authenticator) -> ExistingAuthenticator {
 
 /// Shows or downloads new codes. They stay in the flow's cookie, so that a reload cannot lose them.
 pub(in crate::user) async fn show_codes(v: &Visit, flow: &Flow, new: &NewCodes) -> Reply {
-    // A portal of release 0.3.0 empties the list once it has shown it.
-    if new.codes.is_empty() {
-        return leave_codes(v, flow, new).await;
-    }
     if !new.after_setup {
         v.login().await?;
         let own = v.login_cookie().filter(|own| own.has_name(&new.user_id));

@@ -1,7 +1,6 @@
 //! `application register` and `application update`: one operator's approval of new settings.
 
 use domain::access::approval::Act;
-use domain::apply::rules::{self, Rules};
 use domain::sso::application::Settings;
 use proto::operator::v1::{
     ApplicationSettings, RegisterApplicationRequest, RegisterApplicationResponse,
@@ -33,24 +32,8 @@ pub(super) async fn run(
     let seen = node.seen().await?;
     let registry = Registry::read(&node).await?;
     let known = registry.registered(id);
-    let version = node.status().await?.rules_version;
-    let is_upgraded = version >= rules::V6;
-    let settings = new_settings(&registry, flags, update, version)?;
+    let settings = new_settings(&registry, flags, update)?;
     let overlap_s = update.and_then(|update| update.overlap).map(edit::seconds);
-    // An older node would ignore these fields, and report a wrong signature.
-    if settings.confirms_logins() && !Rules::from_version(version).confirms_native_logins() {
-        let problem = "--confirm-logins needs every node to run release 0.5.0 or later";
-        return Err(Failure::pre_check(problem).next("finish the upgrade, or omit the flag"));
-    }
-    if settings.accepts_machines() && !Rules::from_version(version).has_machines() {
-        let problem = "--machines needs every node to run release 0.6.0 or later";
-        return Err(Failure::pre_check(problem).next("finish the upgrade, or omit the flag"));
-    }
-    if !is_upgraded && (settings.has_options() || overlap_s.is_some()) {
-        let problem = "--api, --audience, --real-days, --idle-timeout, --keep-alive and --overlap \
-                       need every node to run release 0.4.0 or later";
-        return Err(Failure::pre_check(problem).next("finish the upgrade, or omit the flag"));
-    }
     if let Some(program) = flags.print {
         ClientConfig::printable(&settings, program)?;
     }
@@ -148,7 +131,6 @@ fn new_settings(
     registry: &Registry,
     flags: &Register,
     update: Option<&Update>,
-    rules_version: u32,
 ) -> Result<Settings, Failure> {
     let id = flags.id.as_str();
     let known = registry.registered(id);
@@ -156,13 +138,10 @@ fn new_settings(
     let existing = known
         .filter(|known| !known.is_retired())
         .and_then(|known| known.settings.client.as_ref());
-    let real_days = existing.map_or(rules_version >= rules::V6, |client| {
-        client.options.real_days
-    });
+    let real_days = existing.is_none_or(|client| client.options.real_days);
     let apply_flags = |base: ApplicationSettings| -> Result<Settings, Failure> {
         let mut settings = edit::apply(base, flags, &registry.issuers(), real_days)?;
         if flags.client.confirm_logins.is_none()
-            && Rules::from_version(rules_version).confirms_native_logins()
             && let Some(client) = &mut settings.client
         {
             client.options.confirms_logins = client.confirms_by_default(existing)

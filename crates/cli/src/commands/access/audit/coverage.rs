@@ -5,12 +5,11 @@ use std::ops::Range;
 use domain::UnixMs;
 use evidence::export::ExportSummary;
 use evidence::export::joined::{MAIN, TrailExtent};
-use proto::audit::v1::{AuditCoverage, AuditGap, AuditGapKind, ListAuditEventsRequest};
+use proto::audit::v1::{AuditCoverage, AuditGap, AuditGapKind};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, read_response};
 use crate::render::Output;
 
 /// The gaps of a result. In JSON it is the keys `partial` and `gaps`.
@@ -162,20 +161,6 @@ impl Coverage {
         self.gaps
             .retain(|gap| gap.kind() == AuditGapKind::AfterFencing);
         self
-    }
-
-    /// The gaps of the main line at a 0.1.0 node, which lists its current epoch only.
-    pub(super) async fn probe(node: &Operator) -> Result<Self, Failure> {
-        let message = ListAuditEventsRequest {
-            line: "main".to_owned(),
-            page_size: 1,
-            ..ListAuditEventsRequest::default()
-        };
-        let request = node.request(message, None);
-        let page = read_response(node.audit().list_audit_events(request).await)?;
-        Ok(page.events.first().map_or_else(Self::default, |first| {
-            Self::starting_at(first.sequence, first.kind == "Restored")
-        }))
     }
 
     /// Adds the gaps of another page or node.

@@ -58,11 +58,6 @@ pub async fn run(flags: &History, output: Output) -> Result<(), Failure> {
         return Err(Failure::usage("--from must be earlier than --until"));
     }
     let response = node.audit().get_history(node.request(message, None)).await;
-    if matches!(&response, Err(status) if status.code() == tonic::Code::Unimplemented) {
-        let what = "this node runs an earlier release, which cannot list the history";
-        let next = "use an upgraded node with --node";
-        return Err(Failure::new(Exit::PreCheck, what).next(next));
-    }
     let history = read_response(response)?;
     let mut coverage = Coverage::from(history.coverage.unwrap_or_default());
     if history.truncated {

@@ -80,7 +80,6 @@ pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
     let mut events = LongList::new(output, &table(&[]))?;
     let mut page_token = String::new();
     let mut coverage = Coverage::default();
-    let mut is_old_node = false;
     while events.len() < flags.limit {
         let left = flags.limit.saturating_sub(events.len()).min(PAGE);
         let message = ListAuditEventsRequest {
@@ -93,17 +92,11 @@ pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
         let request = node.request(message, None);
         let answer = read_response(node.audit().list_audit_events(request).await)?;
         events.extend(answer.events.iter().map(document), || table(&answer.events))?;
-        match answer.coverage {
-            Some(reported) => coverage.merge(reported.into()),
-            None => is_old_node = true,
-        }
+        coverage.merge(answer.coverage.unwrap_or_default().into());
         page_token = answer.next_page_token;
         if page_token.is_empty() {
             break;
         }
-    }
-    if is_old_node && flags.line == "main" {
-        coverage = Coverage::probe(&node).await?;
     }
     if !page_token.is_empty() {
         coverage.truncate();

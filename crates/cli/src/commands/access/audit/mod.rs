@@ -340,7 +340,7 @@ async fn verify_node(
             newer: newer.is_some(),
             fault: newer.map(|fault| fault.to_string()),
             first: whole.first,
-            coverage: coverage.unwrap_or_else(|| Coverage::from_chain(&whole)),
+            coverage,
             epochs: whole.epochs,
             witness: whole.witness,
         },
@@ -358,23 +358,23 @@ async fn verify_node(
     })
 }
 
-/// Passes each chunk of the trail to `take`, until that fails. A 0.1.0 node reports no coverage.
+/// Passes each chunk of the trail to `take`, until that fails. Returns the trail's gaps.
 async fn read<E>(
     node: &Operator,
     line: &str,
     mut take: impl FnMut(&[u8]) -> Result<(), E>,
-) -> Result<Result<Option<Coverage>, E>, Failure> {
+) -> Result<Result<Coverage, E>, Failure> {
     let message = ExportAuditRequest {
         line: line.to_owned(),
     };
-    let mut coverage = None;
+    let mut coverage = Coverage::default();
     let mut parts = read_response(node.audit().export_audit(node.request(message, None)).await)?;
     while let Some(part) = parts.message().await.map_err(read_failure)? {
         coverage::require_all_epochs(part.coverage.as_ref())?;
         if let Err(refused) = take(&part.chunk) {
             return Ok(Err(refused));
         }
-        coverage = coverage.or(part.coverage.map(Coverage::from));
+        coverage.merge(part.coverage.unwrap_or_default().into());
     }
     Ok(Ok(coverage))
 }
@@ -402,7 +402,6 @@ async fn export(flags: &Export, output: Output) -> Result<(), Failure> {
         return Err(Failure::newer(saved));
     }
     let (rows, head) = (whole.rows, head(&whole));
-    let coverage = coverage.unwrap_or_else(|| Coverage::from_chain(&whole));
     let mut document = serde_json::json!({
         "line": flags.line, "file": flags.file, "rows": rows, "head": head,
         "first": whole.first, "epochs": whole.epochs,

@@ -30,8 +30,7 @@ pub(super) async fn run(flags: &Retention, output: Output) -> Result<(), Failure
                 return failure;
             }
             failure.next(
-                "tidemark audit retention lists the holds; another matter needs another --reason, \
-                 and nodes that all run release 0.5.0 or later",
+                "tidemark audit retention lists the holds; another matter needs another --reason",
             )
         })?;
         return match flags.change.dry_run {
@@ -91,9 +90,7 @@ pub(super) async fn run(flags: &Retention, output: Output) -> Result<(), Failure
 
 /// The number of the hold that `--lift-hold` means. It never guesses among several matters.
 fn hold_to_lift(current: &GetRetentionResponse, matter: Option<u64>) -> Result<u64, Failure> {
-    // A node of release 0.4.0 has one hold at most, and returns only its number.
-    let listed = current.holds.iter().map(|hold| hold.sequence);
-    let mut numbers = listed.chain(current.hold_sequence);
+    let mut numbers = current.holds.iter().map(|hold| hold.sequence);
     match matter {
         Some(number) if numbers.any(|held| held == number) => Ok(number),
         Some(number) => {
@@ -105,7 +102,7 @@ fn hold_to_lift(current: &GetRetentionResponse, matter: Option<u64>) -> Result<u
             let what = format!("there are several legal holds: {}", holds.join("; "));
             Err(Failure::usage(what).next("name the one to lift with --matter NUMBER"))
         }
-        None => Ok(current.hold_sequence.unwrap_or_default()),
+        None => Ok(numbers.next().unwrap_or_default()),
     }
 }
 
@@ -164,24 +161,20 @@ mod tests {
 
     #[test]
     fn lift_hold_needs_a_number_only_among_several_matters() {
-        let lifted = |first: Option<u64>, listed: &[u64], matter: Option<u64>| {
+        let lifted = |listed: &[u64], matter: Option<u64>| {
             let holds = listed.iter().map(|sequence| wire::LegalHold {
                 sequence: *sequence,
                 ..Default::default()
             });
             let current = GetRetentionResponse {
-                hold_sequence: first,
                 holds: holds.collect(),
                 ..Default::default()
             };
             hold_to_lift(&current, matter).map_err(|failure| failure.exit)
         };
-        assert_eq!(lifted(Some(7), &[7], None), Ok(7));
-        assert_eq!(lifted(Some(7), &[7, 9], None), Err(Exit::Usage));
-        assert_eq!(lifted(Some(7), &[7, 9], Some(9)), Ok(9));
-        assert_eq!(lifted(Some(7), &[7, 9], Some(8)), Err(Exit::Already));
-        // The responses of release 0.4.0.
-        assert_eq!(lifted(Some(7), &[], None), Ok(7));
-        assert_eq!(lifted(Some(7), &[], Some(7)), Ok(7));
+        assert_eq!(lifted(&[7], None), Ok(7));
+        assert_eq!(lifted(&[7, 9], None), Err(Exit::Usage));
+        assert_eq!(lifted(&[7, 9], Some(9)), Ok(9));
+        assert_eq!(lifted(&[7, 9], Some(8)), Err(Exit::Already));
     }
 }

@@ -8,7 +8,6 @@ mod restrictions;
 use credential::pki::certificate;
 use domain::access::approval::Act;
 use domain::access::registration::{CallerId, ParseCallerIdError, RegistrationTerms};
-use domain::apply::rules::Rules;
 use domain::auth::portal::Portal;
 use input::file::InputFile;
 use proto::ErrorReason;
@@ -278,17 +277,14 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
     let reason = flags.change.required_reason()?;
     let node = Operator::connect(&flags.connection).await?;
     let seen = node.seen().await?;
-    let rules_version = node.status().await?.rules_version;
     if matches!(registering.holder, CallerId::Operator(_)) {
         operator_key::check(&flags.certificate)?;
     }
-    let rules = Rules::from_version(rules_version);
     match get(&node, &registering.holder.to_string()).await {
-        Ok(known) => restrictions::keep(&mut registering, &known, !flags.portal.is_empty(), rules),
+        Ok(known) => restrictions::keep(&mut registering, &known, !flags.portal.is_empty()),
         Err(failure) if failure.reason.as_deref() == Some(ErrorReason::NoSuchCaller.as_str()) => {}
         Err(failure) => return Err(failure),
     }
-    restrictions::check_rules(&registering, rules)?;
     let lifts = restrictions::to_message(&registering);
     let act = Act::Register(registering.clone());
     let validate_only = flags.change.dry_run;

@@ -1,13 +1,11 @@
 //! Completes a registration with the caller's current restrictions, so that operators sign them.
 
 use domain::access::registration::{RegistrationTerms, Restriction};
-use domain::apply::rules::Rules;
 use domain::auth::portal::Portal;
 use proto::account::v1 as account;
 use proto::operator::v1::{CallerRestriction, Registration};
 
 use super::args::Lifted;
-use crate::exit::Failure;
 
 /// Converts a value of `--lift`.
 pub(super) fn from_flag(lifted: Lifted) -> Restriction {
@@ -29,12 +27,7 @@ pub(super) fn to_message(terms: &RegistrationTerms) -> Vec<i32> {
 }
 
 /// Adds each restriction of `known` that the terms do not lift.
-pub(super) fn keep(
-    terms: &mut RegistrationTerms,
-    known: &Registration,
-    names_portals: bool,
-    rules: Rules,
-) {
+pub(super) fn keep(terms: &mut RegistrationTerms, known: &Registration, names_portals: bool) {
     terms.drill |= known.drill && !terms.lifts.contains(&Restriction::Drill);
     terms.limited |= known.limited && !terms.lifts.contains(&Restriction::Limited);
     if known.portals.is_empty() || terms.portals.len() <= known.portals.len() {
@@ -46,24 +39,8 @@ pub(super) fn keep(
                 .portals()
                 .any(|own| (own == account::Portal::Ccms) == (*portal == Portal::Ccms))
         });
-    } else if known.key != terms.key.to_string() && rules.keeps_caller_restrictions() {
-        // The node cannot tell `--portal` from an older client's default.
+    } else if known.key != terms.key.to_string() {
+        // A new key keeps the old key's portals, unless the signed terms lift them.
         terms.lifts.insert(Restriction::Portals);
     }
-}
-
-/// Refuses what the nodes cannot enforce yet. A node of an earlier release would ignore the field.
-pub(super) fn check_rules(terms: &RegistrationTerms, rules: Rules) -> Result<(), Failure> {
-    let change = if terms.limited && !rules.limits_scripts() {
-        "limit"
-    } else if !terms.lifts.is_empty() && !rules.keeps_caller_restrictions() {
-        "lift a restriction of"
-    } else {
-        return Ok(());
-    };
-    let what = format!(
-        "cannot {change} {}: the cluster's upgrade is not complete",
-        terms.holder
-    );
-    Err(Failure::pre_check(what).next("upgrade every node; see tidemark status"))
 }

@@ -8,7 +8,6 @@ use domain::Digest;
 use domain::access::approval::Act;
 use domain::access::canary;
 use domain::access::registration::{CallerId, RegistrationTerms};
-use domain::apply::rules::V7;
 use domain::topology::cluster::KeyPin;
 use domain::topology::witness::WitnessMode;
 use proto::operator::v1::{
@@ -82,7 +81,7 @@ pub(super) async fn approve(path: &Path, flags: &Approve, output: Output) -> Res
     if set_up.until_ms <= seen.now {
         return Err(outdated(path, "its grants have ended"));
     }
-    let mut steps = script_steps(&set_up, path, &node, status.rules_version >= V7).await?;
+    let mut steps = script_steps(&set_up, path, &node).await?;
     if let Some(key) = &set_up.witness {
         let step = standing_order(key, &status);
         steps.push(step.ok_or_else(|| outdated(path, "the witness or its mode has changed"))?);
@@ -148,12 +147,7 @@ fn outdated(path: &Path, cause: &str) -> Failure {
         .next("use `tidemark caller register`, `script grant` or `witness mode` instead")
 }
 
-async fn script_steps(
-    set_up: &SetUp,
-    path: &Path,
-    node: &Operator,
-    can_limit: bool,
-) -> Result<Vec<Step>, Failure> {
+async fn script_steps(set_up: &SetUp, path: &Path, node: &Operator) -> Result<Vec<Step>, Failure> {
     let (callers, _) = caller::all(node, ListRegistrationsRequest::default()).await?;
     let grants = super::all(node, None).await?;
     let mut steps = Vec::new();
@@ -180,7 +174,7 @@ async fn script_steps(
             ));
         }
         // A new script is limited to its grants. A registered one stays as operators last signed it.
-        let limited = known.map_or(can_limit, |known| known.limited);
+        let limited = known.is_none_or(|known| known.limited);
         steps.push(Step {
             title: format!("register {holder}"),
             act: Act::Register(RegistrationTerms {

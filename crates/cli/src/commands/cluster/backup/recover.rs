@@ -83,7 +83,7 @@ impl Comparison {
             let Some(part) = next.map_err(read_failure)? else {
                 return Ok(found);
             };
-            // The node has resolved a login name. An older node returns no id, and takes no name.
+            // For a single account, the node has resolved its login name.
             if !part.user_id.is_empty() {
                 found.selection.account = part.user_id;
             }

@@ -142,8 +142,7 @@ fn accepted(
     }
 }
 
-/// Applies the coordinator's rule for `--name-dead` before the prompt. Nodes before release 0.3.0
-/// rely on this check.
+/// Applies the coordinator's rule for `--name-dead` before the prompt.
 fn check_dead_nodes(flags: &Promote, terms: &PromotionTerms) -> Result<(), Failure> {
     let named: BTreeSet<NodeId> = flags.name_dead.iter().copied().map(NodeId).collect();
     if server::failover::declares_dead_nodes(&terms::read(terms)?, &named) {

@@ -7,7 +7,6 @@
 use std::io::{self, Cursor, Write as _};
 use std::path::Path;
 
-use proto::health::reader;
 use proto::operator::v1::{GetStatusResponse, HealthFinding, LineStatus, NodeStatus};
 use serde_json::{Value, json};
 use zip::ZipWriter;
@@ -76,7 +75,7 @@ fn time(at: Option<&prost_types::Timestamp>) -> Option<String> {
 }
 
 fn status_document(status: &GetStatusResponse) -> Value {
-    let assessment = reader::assessment(status);
+    let assessment = status.assessment.clone().unwrap_or_default();
     let findings: Vec<Value> = assessment.findings.iter().map(finding_document).collect();
     let nodes: Vec<Value> = status.nodes.iter().map(node_document).collect();
     let centres = status.centres.iter().map(|centre| {
@@ -224,7 +223,7 @@ mod tests {
                 ..WitnessStatus::default()
             }),
             nodes: vec![NodeStatus {
-                version: "0.5.0".to_owned(),
+                version: "0.6.0".to_owned(),
                 key_problem: person(),
                 certificates: vec![NodeCertificate {
                     name: person(),
@@ -241,7 +240,6 @@ mod tests {
             }],
             ..GetStatusResponse::default()
         };
-        let from_older_node = status_document(&status);
         status.assessment = Some(Assessment {
             login: Some(HealthAnswer {
                 text: person(),
@@ -258,9 +256,9 @@ mod tests {
             ..Assessment::default()
         });
         let checks = checks_document(&[Check::problem(Level::Warning, "holds", PERSON, PERSON)]);
-        let all = format!("{from_older_node}{}{checks}", status_document(&status));
+        let all = format!("{}{checks}", status_document(&status));
         assert!(!all.contains(PERSON), "{all}");
-        for kept in ["REMOVAL_HELD", "0.5.0", "WARNING"] {
+        for kept in ["REMOVAL_HELD", "0.6.0", "WARNING"] {
             assert!(all.contains(kept), "{kept}: {all}");
         }
     }

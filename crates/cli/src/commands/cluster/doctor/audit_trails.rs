@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use proto::audit::v1::{AuditGapKind, AuditTrail, ListAuditTrailsRequest};
-use tonic::Code;
 
 use super::{Check, Level, NodeProbe, counted};
 use crate::commands::cluster::format::listed;
@@ -30,23 +29,13 @@ pub(super) async fn check(found: &[NodeProbe<'_>]) -> Check {
         (found.node.id, response)
     });
     let mut inventories = Inventories::new();
-    let mut too_old = Vec::new();
     for (node, response) in join_all(requests).await {
-        if matches!(&response, Err(status) if status.code() == Code::Unimplemented) {
-            too_old.push(node);
-            continue;
-        }
         match read_response(response) {
             Ok(response) => drop(inventories.insert(node, response.trails)),
             Err(failure) => return Check::not_run(NAME, &failure),
         }
     }
-    let mut check = compare(&inventories);
-    if !too_old.is_empty() {
-        let nodes = listed(&too_old);
-        check.found += &format!("; not checked at node {nodes}, whose version is too old");
-    }
-    check
+    compare(&inventories)
 }
 
 /// The nodes that lack records of a trail, given the longest copy of it.

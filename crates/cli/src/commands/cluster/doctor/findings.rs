@@ -1,6 +1,6 @@
 //! Turns the nodes' assessments into checks. The nodes have validated them; nothing is decided here.
 
-use proto::health::{Code, reader};
+use proto::health::Code;
 use proto::operator::v1::{FindingImpact, GetStatusResponse, HealthFinding, NextStep};
 
 use super::{Check, Level};
@@ -9,7 +9,7 @@ use crate::operator::is_outside;
 /// Returns the checks of `current`, the most current status, with the findings that only another of
 /// the nodes in `all` can report.
 pub(super) fn checks(current: &GetStatusResponse, all: &[&GetStatusResponse]) -> Vec<Check> {
-    let assessment = reader::assessment(current).into_owned();
+    let assessment = current.assessment.clone().unwrap_or_default();
     let (mut findings, mut passed) = (assessment.findings, assessment.passed_checks);
     // The other side of a cut link would advise to start the centre that `current` belongs to.
     let is_cut_off = |id: u64| {
@@ -33,32 +33,7 @@ pub(super) fn checks(current: &GetStatusResponse, all: &[&GetStatusResponse]) ->
         next: Some(check.advice).filter(|advice| !advice.is_empty()),
         ..Check::ok(&check.check, check.observed)
     }));
-    checks.extend(unchecked(current));
     checks
-}
-
-/// How much the node's release leaves unchecked: 0 for nothing, 1 for release 0.5, and 2 for those
-/// without an assessment.
-pub(super) fn release_age(status: &GetStatusResponse) -> u8 {
-    let mut own = (status.nodes.iter()).filter(|node| node.node_id == status.node_id);
-    if status.assessment.is_none() {
-        return 2;
-    }
-    own.any(|node| node.version.starts_with("0.5.")).into()
-}
-
-fn unchecked(status: &GetStatusResponse) -> Option<Check> {
-    let subjects = match release_age(status) {
-        0 => return None,
-        1 => "grants, certificates, keys, revocation lists",
-        _ => "disks, backups, fence hooks, grants, certificates",
-    };
-    let found = format!(
-        "node {} runs an earlier release, so {subjects} and more were not checked",
-        status.node_id
-    );
-    let next = "until the upgrade, also run that release's own doctor";
-    Some(Check::problem(Level::Warning, "versions", found, next))
 }
 
 /// Whether the finding is about the reporting node, or about its own contact with its peers.
@@ -92,7 +67,7 @@ pub(super) fn from_finding(finding: &HealthFinding) -> Vec<Check> {
 
 #[cfg(test)]
 mod tests {
-    use proto::operator::v1::{Assessment, NodeStatus, PassedCheck};
+    use proto::operator::v1::{Assessment, PassedCheck};
 
     use super::*;
 
@@ -132,23 +107,6 @@ mod tests {
         assert_eq!(found.len(), 1, "{found:?}");
         assert_eq!(found[0].name, "peers");
         assert_eq!(found[0].level, Level::Error);
-    }
-
-    #[test]
-    fn node_of_release_0_5_is_a_warning_that_names_what_was_not_checked() {
-        let warnings = |version: &str| {
-            let mut status = status(1, &[]);
-            status.nodes.push(NodeStatus {
-                node_id: 1,
-                version: version.to_owned(),
-                ..NodeStatus::default()
-            });
-            let all = checks(&status, &[]).into_iter();
-            let warnings = all.filter(|check| check.level == Level::Warning);
-            warnings.map(|check| check.found).collect::<String>()
-        };
-        assert!(warnings("0.5.0").contains("so grants, certificates"));
-        assert_eq!(warnings("0.6.0"), "");
     }
 
     #[test]

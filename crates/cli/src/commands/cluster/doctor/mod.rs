@@ -112,8 +112,7 @@ impl Check {
     }
 
     fn code(&self) -> Option<&str> {
-        let code = self.finding.as_ref().map(|finding| finding.code.as_str());
-        code.filter(|code| !code.is_empty())
+        self.finding.as_ref().map(|finding| finding.code.as_str())
     }
 
     /// Whether the node refused a check because the caller is a limited script. A warning would only
@@ -195,9 +194,7 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
         let answers = found.iter();
         answers.filter_map(|found| Some((&found.client, found.answer.as_ref().ok()?)))
     };
-    // During an upgrade, a node of this release assesses more than an older one.
-    let current =
-        answers().min_by_key(|(_, status)| (staleness(status), findings::release_age(status)));
+    let current = answers().min_by_key(|(_, status)| staleness(status));
     if let Some((node, status)) = current {
         crate::render::local_time::set_zone(&status.time_zone);
         let statuses: Vec<_> = answers().map(|(_, status)| status).collect();

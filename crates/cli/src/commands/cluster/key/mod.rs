@@ -119,23 +119,14 @@ fn node_key_table(keys: &[NodeKey]) -> Table {
     table
 }
 
-/// CSV keeps the released column name, which scripts may select by.
-fn public_key_heading(output: Output) -> &'static str {
-    if output.csv() {
-        "CHECKPOINTS ARE BELIEVED BY"
-    } else {
-        "CHECKPOINT PUBLIC KEY"
-    }
-}
-
-fn table(keys: &[KeyInfo], output: Output) -> Table {
+fn table(keys: &[KeyInfo]) -> Table {
     let mut table = Table::new(&[
         "KEY",
         "PURPOSE",
         "STATE",
         "PROVED",
         "VALUES",
-        public_key_heading(output),
+        "CHECKPOINT PUBLIC KEY",
     ]);
     for key in keys {
         table.row([
@@ -173,7 +164,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         "waiting_values": answer.waiting_count,
         "node_keys": answer.node_keys.iter().map(node_key_document).collect::<Vec<_>>(),
     });
-    output.list(&document, || table(&answer.keys, output))?;
+    output.list(&document, || table(&answer.keys))?;
     // Scripts may parse stdout as one table, so the second one goes to stderr.
     if !output.json() && !output.csv() && !answer.node_keys.is_empty() {
         output.note(&format!("\n{}", node_key_table(&answer.node_keys).text()));
@@ -187,7 +178,7 @@ fn print_key(output: Output, dry_run: bool, id: u32, key: Option<&KeyInfo>) -> R
     }
     let document = serde_json::json!({ "dry_run": dry_run, "key": key.map(document) });
     output.data(&document, || match key {
-        Some(key) => table(std::slice::from_ref(key), output).text(),
+        Some(key) => table(std::slice::from_ref(key)).text(),
         None => format!("key {id} can be announced"),
     })
 }

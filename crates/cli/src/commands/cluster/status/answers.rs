@@ -66,10 +66,7 @@ pub(super) fn text(assessment: &Assessment, profile: Option<&Path>) -> String {
         .partition(|it| it.status_verdict() == Verdict::Ok && it.doctor_verdict() == Verdict::Ok);
     for finding in &faults {
         lines.push(String::new());
-        let observed = match finding.code.as_str() {
-            "" => finding.observed.clone(),
-            code => format!("{code}: {}", finding.observed),
-        };
+        let observed = format!("{}: {}", finding.code, finding.observed);
         lines.push(wrapped(&label(finding), &observed));
         if !finding.effect.is_empty() {
             lines.push(wrapped("  Effect: ", &finding.effect));

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use consensus::cluster::monitor::clock_check::STATUS_AGE_MAX;
+use proto::health::Code;
 use proto::health::hosts::HostNames;
-use proto::health::{Code, reader};
 use proto::operator::v1::{
     GetStatusResponse, PlanStage, ProtectionStatus, RolloverStatus, Session, Verdict,
 };
@@ -91,8 +91,8 @@ impl StatusReport {
 
     /// Whether the only known cause of an outage is a public address.
     fn blames_address(&self) -> bool {
-        let assessment = reader::assessment(&self.status);
-        let first = assessment.findings.first();
+        let assessment = self.status.assessment.as_ref();
+        let first = assessment.and_then(|it| it.findings.first());
         self.status.verdict() == Verdict::Error
             && first.is_some_and(|finding| finding.is(Code::AddressUnreachable))
     }
@@ -133,7 +133,7 @@ fn exit_status(status: &GetStatusResponse, fail_on_warning: bool) -> Result<(), 
 }
 
 fn document(status: &GetStatusResponse, rows: &[LineRow], age: Duration) -> serde_json::Value {
-    let assessment = reader::assessment(status);
+    let assessment = status.assessment.clone().unwrap_or_default();
     let findings = assessment.findings.iter().map(answers::finding_document);
     let findings: Vec<_> = findings.collect();
     let predictions = assessment.predictions.iter();
@@ -210,7 +210,7 @@ fn rollover(rollover: &RolloverStatus) -> serde_json::Value {
 
 fn text(status: &GetStatusResponse, age: Duration, profile: Option<&Path>) -> String {
     let hosts = HostNames::from_nodes(&status.nodes);
-    let assessment = hosts.in_assessment(reader::assessment(status).into_owned());
+    let assessment = hosts.in_assessment(status.assessment.clone().unwrap_or_default());
     let mut parts = vec![answers::text(&assessment, profile)];
     parts.extend(answers::predictions_text(&assessment.predictions));
     if !status.pending_acts.is_empty() {

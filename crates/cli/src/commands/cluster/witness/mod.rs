@@ -3,7 +3,6 @@
 //! The commands read only a node's status, which is available while the primary has stopped.
 
 use domain::access::approval::Act;
-use domain::apply::rules;
 use domain::schedule::session::Fencing;
 use domain::topology::witness::{Change, Settings, WitnessKey, WitnessMode};
 use proto::operator::v1::{CentreRole, ChangeWitnessRequest, GetStatusResponse, WitnessAction};
@@ -140,8 +139,7 @@ async fn submit(
     let current = current.transpose().map_err(|_| malformed("witness"))?;
     let mut change = intent.into_change(current)?;
     if let Change::Set(settings) = &mut change {
-        let rules = rules::Rules::from_version(status.rules_version);
-        *settings = settings.clone().with_all_powers(rules);
+        *settings = settings.clone().with_all_powers();
     }
     let (action, settings) = match &change {
         Change::Set(settings) => (WitnessAction::Set, Some(settings)),

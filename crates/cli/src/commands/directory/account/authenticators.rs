@@ -73,8 +73,7 @@ impl RecoveryRow {
 #[derive(Serialize)]
 pub(super) struct Inventory {
     authenticators: Vec<AuthenticatorRow>,
-    /// Absent from the responses of nodes before release 0.3.0, which list no authenticators.
-    recovery_codes: Option<RecoveryRow>,
+    recovery_codes: RecoveryRow,
 }
 
 impl Inventory {
@@ -82,7 +81,7 @@ impl Inventory {
         let authenticators = account.authenticators.iter();
         Self {
             authenticators: authenticators.map(AuthenticatorRow::new).collect(),
-            recovery_codes: account.recovery_codes.as_ref().map(RecoveryRow::new),
+            recovery_codes: RecoveryRow::new(&account.recovery_codes.unwrap_or_default()),
         }
     }
 
@@ -109,14 +108,11 @@ impl Inventory {
     }
 
     pub(super) fn text(&self) -> String {
-        let Some(codes) = &self.recovery_codes else {
-            return "authenticators: not reported by this node's version".to_owned();
-        };
         let list = match self.authenticators.is_empty() {
             true => "authenticators: none".to_owned(),
             false => self.table().text(),
         };
-        format!("{list}\nrecovery codes: {}", codes.text())
+        format!("{list}\nrecovery codes: {}", self.recovery_codes.text())
     }
 }
 
@@ -158,11 +154,5 @@ mod tests {
         let end = r"passwordless, attested  key\nrecovery codes: none\u{1b}[2K";
         assert!(lines[1].ends_with(end), "{text}");
         assert!(lines[2].starts_with("recovery codes: void"), "{text}");
-    }
-
-    #[test]
-    fn an_older_nodes_response_is_not_shown_as_having_no_authenticator() {
-        let text = Inventory::new(&Account::default()).text();
-        assert!(text.contains("not reported"), "{text}");
     }
 }

@@ -8,7 +8,6 @@ use super::shown::{find, row, show_to};
 use crate::args::{Change, Confirm};
 use crate::commands::confirmed;
 use crate::commands::directory::warning;
-use crate::commands::directory::wording::Wording;
 use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::render::Output;
@@ -90,13 +89,11 @@ impl<'a> AccountFlow<'a> {
             let document = serde_json::json!({
                 "dry_run": true, "act": what, "account": row(account),
             });
-            let what = Wording::ForPeople.apply(what);
             return output.data(&document, || format!("would {what} {}", account.name));
         }
         let document = serde_json::json!({
             "act": was, "account": account.name, "notice": notice,
         });
-        let was = Wording::ForPeople.apply(was);
         output.data(&document, || {
             format!("{was} {}\n{}", account.name, warning(notice))
         })

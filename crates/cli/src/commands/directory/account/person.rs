@@ -169,7 +169,10 @@ async fn revoke_otp(flags: &AccountChange, output: Output) -> Result<(), Failure
         ..Default::default()
     };
     let answer = flow.send(message).await?;
-    let what = ("revoke the OTP of", "revoked the OTP of");
+    let what = (
+        "revoke the two-factor login of",
+        "revoked the two-factor login of",
+    );
     flow.done(what, &answer.notice)
 }
 

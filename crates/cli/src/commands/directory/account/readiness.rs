@@ -10,7 +10,6 @@ use super::shown::print_all;
 use crate::commands::directory::account::args::Readiness;
 use crate::commands::directory::parent;
 use crate::commands::directory::participant::state;
-use crate::commands::directory::wording::Wording;
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::{LongList, Output, Table};
@@ -44,7 +43,6 @@ impl Row {
         let mut cells = vec![self.participant.clone()];
         cells.extend(counts.iter().map(ToString::to_string));
         cells.push(self.state.to_owned());
-        // After the state, so that the released CSV columns keep their positions.
         let later = [
             self.with_passkey,
             self.phishing_resistant,
@@ -66,7 +64,10 @@ struct Unready {
 struct Person {
     account: String,
     title: String,
+    /// The stage's name in JSON and CSV.
     stage: &'static str,
+    #[serde(skip)]
+    stage_for_people: &'static str,
     status: &'static str,
     email: String,
     has_passkey: bool,
@@ -75,15 +76,17 @@ struct Person {
 impl Person {
     fn from_account(account: Account) -> Self {
         let is_passkey = |one: &Authenticator| one.channel() == Channel::Passkey;
+        let (stage, stage_for_people) = match account.stage() {
+            Stage::SmartcardOnly => ("no e-mail", "no e-mail"),
+            Stage::EmailRegistered => ("not initiated", "not set up"),
+            Stage::Initiated => ("initiated", "set up"),
+            Stage::TwoFactorOnly => ("2FA only", "set up, no card"),
+            Stage::Unspecified => ("-", "-"),
+        };
         Self {
             has_passkey: account.authenticators.iter().any(is_passkey),
-            stage: match account.stage() {
-                Stage::SmartcardOnly => "no e-mail",
-                Stage::EmailRegistered => "not initiated",
-                Stage::Initiated => "initiated",
-                Stage::TwoFactorOnly => "2FA only",
-                Stage::Unspecified => "-",
-            },
+            stage,
+            stage_for_people,
             status: super::shown::status(account.status()),
             account: account.name,
             title: account.title,
@@ -99,7 +102,6 @@ impl Person {
 pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let parent = parent(flags.participant.as_deref());
-    let wording = Wording::for_output(output);
     if flags.accounts {
         let filter = AccountFilter::default();
         return print_all(
@@ -108,7 +110,7 @@ pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure
             filter,
             output,
             Person::from_account,
-            |people| people_table(people, wording),
+            |people| people_table(people, output),
         )
         .await;
     }
@@ -135,13 +137,18 @@ pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure
             with_recovery_codes: row.recoverable_count,
         })
         .collect();
+    let [not_set_up, set_up, without_card] = if output.csv() {
+        ["NOT INITIATED", "INITIATED", "2FA ONLY"]
+    } else {
+        ["NOT SET UP", "SET UP", "SET UP, NO CARD"]
+    };
     let headings = [
         "PARTICIPANT",
         "ACCOUNTS",
         "NO E-MAIL",
-        &wording.apply("NOT INITIATED"),
-        &wording.apply("INITIATED"),
-        &wording.apply("2FA ONLY"),
+        not_set_up,
+        set_up,
+        without_card,
         "SUSPENDED",
         "STATE",
         "PASSKEY",
@@ -167,13 +174,17 @@ pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure
     unready.print("unready", serde_json::json!({ "participants": rows }))
 }
 
-fn people_table(people: &[Person], wording: Wording) -> Table {
+fn people_table(people: &[Person], output: Output) -> Table {
     let mut table = Table::new(&["ACCOUNT", "NAME", "STAGE", "STATUS", "E-MAIL", "PASSKEY"]);
     for person in people {
         table.row([
             person.account.as_str(),
             &person.title,
-            &wording.apply(person.stage),
+            if output.csv() {
+                person.stage
+            } else {
+                person.stage_for_people
+            },
             person.status,
             &person.email,
             if person.has_passkey { "yes" } else { "no" },

@@ -30,7 +30,7 @@ impl AccountRemoval<'_> {
         match self {
             Self::Suspension => format!("suspend {account}"),
             Self::Card => format!("revoke the card of {account}"),
-            Self::Otp => format!("revoke the OTP of {account}"),
+            Self::Otp => format!("revoke the two-factor login of {account}"),
             Self::Tokens => format!("end the tokens of {account}"),
             Self::Authenticator(id) => format!("revoke authenticator {id} of {account}"),
             Self::Role(role) => format!("remove {role} from {account}"),

@@ -10,13 +10,10 @@ use serde::Serialize;
 use super::authenticators::{Inventory, kind};
 use super::machine_keys::MachineDetails;
 use crate::commands::directory::account::person_args::{self, List, Show};
-use crate::commands::directory::wording::Wording;
 use crate::commands::directory::{parent, suspension};
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::{LongList, Output, Table, or_dash, wire};
-
-const SMARTCARD_ONLY: &str = "smartcard only";
 
 /// An account for people and scripts.
 #[derive(Serialize)]
@@ -27,7 +24,10 @@ pub(super) struct Row {
     title: String,
     class: &'static str,
     status: &'static str,
+    /// The stage's name in JSON and CSV.
     stage: &'static str,
+    #[serde(skip)]
+    stage_for_people: &'static str,
     #[serde(skip)]
     is_initiated: bool,
     email: String,
@@ -79,10 +79,19 @@ pub(super) fn row(account: &Account) -> Row {
         },
         status: status(account.status()),
         stage: match account.stage() {
-            Stage::SmartcardOnly => SMARTCARD_ONLY,
+            Stage::SmartcardOnly => "smartcard only",
             Stage::EmailRegistered => "e-mail registered",
             Stage::Initiated => "initiated",
             Stage::TwoFactorOnly => "2FA only",
+            Stage::Unspecified => "-",
+        },
+        stage_for_people: match account.stage() {
+            Stage::SmartcardOnly if account.has_card => "smartcard only",
+            // This stage only means that there is no address.
+            Stage::SmartcardOnly => "no e-mail",
+            Stage::EmailRegistered => "e-mail registered",
+            Stage::Initiated => "set up",
+            Stage::TwoFactorOnly => "set up, no card",
             Stage::Unspecified => "-",
         },
         is_initiated: matches!(account.stage(), Stage::Initiated | Stage::TwoFactorOnly),
@@ -118,50 +127,47 @@ pub(super) fn row(account: &Account) -> Row {
 }
 
 fn table(rows: &[Row]) -> Table {
-    let headings = headings(Wording::ForPeople);
-    let mut table = Table::new(&headings.each_ref().map(String::as_str));
+    let mut table = Table::new(&headings(false));
     for row in rows {
-        table.row(cells(row, Wording::ForPeople));
+        table.row(cells(row, false));
     }
     table
 }
 
-fn stage(row: &Row, wording: Wording) -> String {
-    // This stage only means that there is no address.
-    let stage = if row.stage == SMARTCARD_ONLY && !row.has_card && wording == Wording::ForPeople {
-        "no e-mail".to_owned()
+fn stage(row: &Row, is_csv: bool) -> String {
+    let stage = if is_csv {
+        row.stage
     } else {
-        wording.apply(row.stage)
+        row.stage_for_people
     };
-    let remark = match row.reset {
+    match row.reset {
         // Only an import leaves an account with one factor before its initiation.
-        Some(_) if !row.is_initiated => "awaits initiation".to_owned(),
-        Some(reset) => format!("{reset} reset"),
-        None => return stage,
-    };
-    format!("{stage}, {}", wording.apply(&remark))
+        Some(_) if !row.is_initiated => format!("{stage}, awaits set-up"),
+        Some("channel") => format!("{stage}, authenticators reset"),
+        Some(reset) => format!("{stage}, {reset} reset"),
+        None => stage.to_owned(),
+    }
 }
 
-fn headings(wording: Wording) -> [String; 8] {
+fn headings(is_csv: bool) -> [&'static str; 8] {
     [
         "ACCOUNT",
         "NAME",
         "STATUS",
         "STAGE",
         "E-MAIL",
-        &wording.apply("CHANNEL"),
+        if is_csv { "CHANNEL" } else { "AUTHENTICATOR" },
         "CARD",
         "LAST LOGIN",
     ]
-    .map(str::to_owned)
 }
 
-fn cells(row: &Row, wording: Wording) -> [String; 8] {
+fn cells(row: &Row, is_csv: bool) -> [String; 8] {
     [
         row.account.clone(),
         or_dash(&row.title).to_owned(),
         row.status.to_owned(),
-        stage(row, wording),
+        stage(row, is_csv),
         or_dash(&row.email).to_owned(),
         row.channel.to_owned(),
         if row.has_card { "yes" } else { "no" }.to_owned(),
@@ -170,8 +176,7 @@ fn cells(row: &Row, wording: Wording) -> [String; 8] {
 }
 
 /// The table of `account list`. `account show` prints its last columns below its own table.
-fn list_table(rows: &[Row], wording: Wording) -> Table {
-    let first = headings(wording);
+fn list_table(rows: &[Row], is_csv: bool) -> Table {
     let last = [
         "SUB",
         "LOGIN NAME",
@@ -179,7 +184,7 @@ fn list_table(rows: &[Row], wording: Wording) -> Table {
         "LEAVING DATE",
         "ROLES",
     ];
-    let mut table = Table::new(&[&first.each_ref().map(String::as_str)[..], &last].concat());
+    let mut table = Table::new(&[&headings(is_csv)[..], &last].concat());
     for row in rows {
         let roles = row.roles.join(" ");
         let last = [
@@ -190,7 +195,7 @@ fn list_table(rows: &[Row], wording: Wording) -> Table {
             Some(roles.as_str()),
         ];
         let last = last.map(|cell| or_dash(cell.unwrap_or_default()).to_owned());
-        table.row(cells(row, wording).into_iter().chain(last));
+        table.row(cells(row, is_csv).into_iter().chain(last));
     }
     table
 }
@@ -271,11 +276,6 @@ pub(super) async fn print_all<T: Serialize>(
 pub(super) async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let account = find(&node, &flags.account).await?;
-    // Under rules version 5, a hold has no description.
-    if account.status() == AccountStatus::Held && account.holds.is_empty() {
-        output
-            .note("on hold until an operator decides: tidemark status names the session and item");
-    }
     let mut suspensions = Vec::new();
     if account.status() == AccountStatus::Suspended {
         let name = account.name.clone();
@@ -351,7 +351,7 @@ pub(super) async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     };
     let parent = parent(flags.participant.as_deref());
     let convert = |account| row(&account);
-    let table = |rows: &[Row]| list_table(rows, Wording::for_output(output));
+    let table = |rows: &[Row]| list_table(rows, output.csv());
     print_all(&node, &parent, filter, output, convert, table).await
 }
 
@@ -405,15 +405,13 @@ mod tests {
     }
 
     #[test]
-    fn csv_keeps_the_released_words() {
+    fn csv_has_the_documented_column_and_stage() {
         let account = Account {
             stage: Stage::TwoFactorOnly.into(),
             reset: Reset::Channel.into(),
             ..Account::default()
         };
-        let csv = list_table(&[row(&account)], Wording::Released)
-            .csv()
-            .unwrap();
-        assert!(csv.contains(",CHANNEL,") && csv.contains("2FA only, channel reset"));
+        let csv = list_table(&[row(&account)], true).csv().unwrap();
+        assert!(csv.contains(",CHANNEL,") && csv.contains("2FA only, authenticators reset"));
     }
 }

@@ -30,7 +30,7 @@ pub(super) async fn choose(front: &FrontEnd<'_>) -> Result<LandingOption, Failur
         Portal::Users => (account::Portal::Ccms, PresetOption::OtpOnline, "ccms"),
         Portal::Administrators => (account::Portal::Dms, PresetOption::OtpSecurity, "dms"),
     };
-    let is_preset = scopes.is_empty() || scopes.iter().any(|one| one.application == application);
+    let is_preset = scopes.iter().any(|one| one.application == application);
     if options.is_empty() && is_preset && flags.option.is_none() && flags.application.is_none() {
         // The method is off. BeginLogin reports since when, and audits the attempt.
         return Ok(LandingOption {
@@ -52,9 +52,10 @@ pub(super) async fn choose(front: &FrontEnd<'_>) -> Result<LandingOption, Failur
 /// Users, unless the institution has applications only for delegated administrators.
 fn default_audience(scopes: &[Scope]) -> Portal {
     let is_administrative = |scope: &Scope| scope.portal() == account::Portal::Dms;
-    match !scopes.is_empty() && scopes.iter().all(is_administrative) {
-        true => Portal::Administrators,
-        false => Portal::Users,
+    if scopes.iter().all(is_administrative) {
+        Portal::Administrators
+    } else {
+        Portal::Users
     }
 }
 
@@ -85,7 +86,5 @@ mod tests {
         let both = [administrators.clone(), users];
         assert_eq!(default_audience(&both), Portal::Users);
         assert_eq!(default_audience(&[administrators]), Portal::Administrators);
-        // A node of release 0.1.0 lists no scopes.
-        assert_eq!(default_audience(&[]), Portal::Users);
     }
 }

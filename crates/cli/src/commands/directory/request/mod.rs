@@ -23,7 +23,6 @@ use crate::commands::already;
 use crate::commands::directory::request::args::{Approve, Decide, List, Request, Show};
 use crate::commands::directory::suspension;
 use crate::commands::directory::warning;
-use crate::commands::directory::wording::Wording;
 use crate::exit::Failure;
 use crate::operator::approval::{access_documents, access_lines, is_restricted};
 use crate::operator::{Operator, read_response};
@@ -112,19 +111,19 @@ fn act(request: &ChangeRequest) -> String {
         Act::Resume(_) => "resume".to_owned(),
         Act::Unlock(method) => match Method::try_from(*method) {
             Ok(Method::Smartcard) => "unlock the smartcard".to_owned(),
-            Ok(Method::Otp) => "unlock OTP".to_owned(),
+            Ok(Method::Otp) => "unlock two-factor login".to_owned(),
             Ok(Method::Unspecified) | Err(_) => "unlock".to_owned(),
         },
         Act::SetEmail(address) => format!("set e-mail {address}{why}"),
         Act::RegisterCard(card) => format!("register card {}", card.number),
         Act::ResetPassword(_) => format!("reset the password{why}"),
-        Act::ResetChannel(_) => format!("reset the channel{why}"),
-        Act::ResetBoth(_) => "reset password and channel".to_owned(),
+        Act::ResetChannel(_) => format!("reset all authenticators{why}"),
+        Act::ResetBoth(_) => "reset password and all authenticators".to_owned(),
         Act::Delete(_) => "delete".to_owned(),
         Act::GrantRole(role) => format!("grant the role {role}"),
         Act::AllowMethod(method) => match Method::try_from(*method) {
             Ok(Method::Smartcard) => "allow the smartcard".to_owned(),
-            Ok(Method::Otp) => "allow OTP".to_owned(),
+            Ok(Method::Otp) => "allow two-factor login".to_owned(),
             Ok(Method::Unspecified) | Err(_) => "allow a method".to_owned(),
         },
     }
@@ -197,13 +196,13 @@ fn document(request: &ChangeRequest) -> serde_json::Value {
     })
 }
 
-fn table(requests: &[ChangeRequest], wording: Wording) -> Table {
+fn table(requests: &[ChangeRequest], for_people: bool) -> Table {
     let mut table = Table::new(&[
         "REQUEST", "ACCOUNT", "WHAT", "STATE", "MADE BY", "EXPIRES", "REASON",
     ]);
     // People get one row for an access review, so that it hides no other request.
     let is_one_row = |one: &ChangeRequest, next: &ChangeRequest| {
-        wording == Wording::ForPeople && access_review::go_together(one, next)
+        for_people && access_review::go_together(one, next)
     };
     for group in requests.chunk_by(is_one_row) {
         let Some(request) = group.first() else {
@@ -214,11 +213,11 @@ fn table(requests: &[ChangeRequest], wording: Wording) -> Table {
             count => format!("{count} accounts"),
         };
         let why = request.suspensions.first().map(suspension::summary);
-        let why = why.filter(|_| wording == Wording::ForPeople);
+        let why = why.filter(|_| for_people);
         table.row([
             wire::last(&request.name).to_owned(),
             account,
-            wording.apply(&act(request)) + &why.map(|why| format!(" ({why})")).unwrap_or_default(),
+            act(request) + &why.map(|why| format!(" ({why})")).unwrap_or_default(),
             state(request).to_owned(),
             request.maker.clone(),
             wire::local(request.expire_time.as_ref()),
@@ -255,7 +254,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     }
     let documents: Vec<_> = requests.iter().map(document).collect();
     output.list(&serde_json::json!({ "requests": documents }), || {
-        table(&requests, Wording::for_output(output))
+        table(&requests, !output.csv())
     })
 }
 
@@ -286,8 +285,7 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
 
 /// The request's row and, for a resume, why the account is suspended.
 fn details(request: &ChangeRequest) -> String {
-    table(std::slice::from_ref(request), Wording::ForPeople).text()
-        + &suspension::lines(&request.suspensions)
+    table(std::slice::from_ref(request), true).text() + &suspension::lines(&request.suspensions)
 }
 
 /// Reads the request, shows it on stderr and returns it. If it is part of a waiting access review,

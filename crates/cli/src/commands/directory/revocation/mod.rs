@@ -29,14 +29,6 @@ pub async fn run(flags: &Revocation, output: Output) -> Result<(), Failure> {
     }
 }
 
-/// The CRL number. A node of release 0.1.0 sends no text.
-pub(crate) fn number(list: &RevocationList) -> String {
-    match list.number_text.as_str() {
-        "" => list.number.to_string(),
-        text => text.to_owned(),
-    }
-}
-
 /// The issuer, the partition if there is one, and a mark for a delta list.
 pub(crate) fn title(list: &RevocationList) -> String {
     let is_full = list.base_number_text.is_empty();
@@ -57,7 +49,7 @@ fn document(list: &RevocationList) -> serde_json::Value {
         "issuer": list.issuer,
         "anchored": list.anchored,
         "number": list.number,
-        "number_text": number(list),
+        "number_text": list.number_text,
         "partition": list.partition,
         "superseded": list.superseded,
         "this_update": wire::local(list.this_update_time.as_ref()),
@@ -85,7 +77,7 @@ fn text(list: &RevocationList) -> String {
     let mut text = format!(
         "{}\nnumber {}: {} revoked{delta}\nmade         {}\nnext update  {}\nusable until {}{note}",
         title(list),
-        number(list),
+        list.number_text,
         list.revoked_count,
         wire::local(list.this_update_time.as_ref()),
         wire::local(list.next_update_time.as_ref()),

@@ -21,14 +21,10 @@ pub(super) async fn run(connection: &Connection, output: Output) -> Result<(), F
         let result = drill.result.unwrap_or_default();
         let ended = wire::local(drill.end_time.as_ref());
         let untested = Verdict::NotTested.word();
-        // A node before release 0.6.0 does not state this.
-        let is_untested = result
-            .not_tested
-            .unwrap_or_else(|| sentence::says_not_tested(&result.detail));
         let verdict = match drill.missed {
             true => "MISSED",
             // This marks a drill without any login, or without a runner.
-            false if !result.passed && is_untested => untested,
+            false if !result.passed && result.not_tested() => untested,
             false => Verdict::of(result.passed).word(),
         };
         let session = Some(result.session.as_str()).filter(|id| !id.is_empty());

@@ -2,8 +2,7 @@
 
 use domain::removal::ledger::Gap;
 use proto::operator::v1::{
-    Answer, DroppedHistory, GetEvidenceRequest, HeldItem, ItemSelection, ListHoldsRequest,
-    MustRepeat,
+    DroppedHistory, GetEvidenceRequest, HeldItem, ItemSelection, ListHoldsRequest, MustRepeat,
 };
 use serde_json::{Value, json};
 
@@ -16,7 +15,7 @@ use crate::render::{Output, Table, local_time, wire};
 /// One history's items that are unanswered, or that still block something after their repeat.
 #[derive(Default)]
 pub(super) struct HeldItems {
-    /// `None` for a session without a stored history, as before rules version 6.
+    /// `None` for a session that left nothing on hold.
     history: Option<DroppedHistory>,
     items: Vec<HeldItem>,
 }
@@ -34,14 +33,8 @@ impl HeldItems {
             ..Default::default()
         };
         loop {
-            let page = match node
-                .session()
-                .list_holds(node.request(message.clone(), None))
-                .await
-            {
-                Err(status) if status.code() == tonic::Code::Unimplemented => break,
-                result => read_response(result)?,
-            };
+            let request = node.request(message.clone(), None);
+            let page = read_response(node.session().list_holds(request).await)?;
             held.history = page.histories.into_iter().next();
             held.items.extend(page.items);
             message.page_token = page.next_page_token;
@@ -50,11 +43,7 @@ impl HeldItems {
             }
         }
         if held.history.is_none() {
-            held.items = from_evidence(node, id).await?;
-            if message.selection.is_some() && !held.items.is_empty() {
-                let what = "items cannot be selected until every node is upgraded";
-                return Err(Failure::pre_check(what).next("name each with --repeat or --waive"));
-            }
+            require_rolled_over(node, id).await?;
         }
         Ok(held)
     }
@@ -241,7 +230,6 @@ pub(crate) async fn note_unsettled(node: &Operator, output: Output) {
     let request = node.request(ListHoldsRequest::default(), None);
     let histories = match node.session().list_holds(request).await {
         Ok(response) => response.into_inner().histories,
-        Err(status) if status.code() == tonic::Code::Unimplemented => return,
         Err(status) => {
             let why = status.message();
             return output.note(&format!(
@@ -275,7 +263,7 @@ pub(crate) async fn note_unsettled(node: &Operator, output: Output) {
     }
 }
 
-async fn from_evidence(node: &Operator, session: &str) -> Result<Vec<HeldItem>, Failure> {
+async fn require_rolled_over(node: &Operator, session: &str) -> Result<(), Failure> {
     let message = GetEvidenceRequest {
         session: session.to_owned(),
         ..GetEvidenceRequest::default()
@@ -289,15 +277,5 @@ async fn from_evidence(node: &Operator, session: &str) -> Result<Vec<HeldItem>, 
             Failure::new(Exit::Refused, what).next(format!("tidemark session rollover {session}"))
         );
     }
-    let open = evidence
-        .answered
-        .into_iter()
-        .filter(|one| one.answer() == Answer::Unspecified);
-    Ok(open
-        .map(|one| HeldItem {
-            item: one.item,
-            repeatable: true,
-            ..HeldItem::default()
-        })
-        .collect())
+    Ok(())
 }

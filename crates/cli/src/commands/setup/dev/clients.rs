@@ -53,7 +53,7 @@ impl SampleClient {
 pub(super) struct SampleClients {
     /// Has the defaults of `application register`.
     pub(super) standard: SampleClient,
-    /// The demo's client, which tests that were written for earlier releases use.
+    /// The demo's client, which waives PKCE and allows drills.
     pub(super) lenient: SampleClient,
     /// It accepts machines, and the lenient client's tokens.
     pub(super) api: SampleClient,

@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use domain::apply::rules;
 use domain::schedule::calendar::Zone;
 use futures::{StreamExt as _, stream};
-use import_terms::{has_transfer, needs_rules_v7};
 use proto::admin::v1::{AccountRow, RowProblem};
 
 use super::withheld::WithheldList;
@@ -36,12 +34,10 @@ pub(super) fn depends_on_cluster(files: &ImportFiles) -> bool {
 impl Importer<'_> {
     /// Sets the leaving dates, removes the second login names that are taken, and validates the rows.
     pub(super) async fn check(&self, files: &mut ImportFiles) -> Result<Checked, Failure> {
-        let status = self.node.status().await?;
         if files.has_expiries() {
-            let zone = cluster_zone(&status.time_zone)?;
+            let zone = cluster_zone(&self.node.status().await?.time_zone)?;
             files.set_leaving_dates(&self.flags.accounts, &zone, self.node.now());
         }
-        require_rules(&files.rows.accounts, status.rules_version)?;
         let mut checked = self.check_parts(files).await?;
         if !checked.taken_names.is_empty() {
             files.drop_second_names(&checked.taken_names);
@@ -117,34 +113,10 @@ impl Importer<'_> {
 }
 
 fn cluster_zone(name: &str) -> Result<Zone, Failure> {
-    if name.is_empty() {
-        return Ok(Zone::default());
-    }
     Zone::named(name).map_err(|_| {
         Failure::pre_check(format!("this version does not know the time zone {name}"))
             .next("run the import with the version that the nodes run")
     })
-}
-
-/// An older node would ignore the new fields, pass the check, and then report a wrong signature.
-fn require_rules(rows: &[AccountRow], version: u32) -> Result<(), Failure> {
-    let problem = if version < rules::V6 && rows.iter().any(has_transfer) {
-        "login names, subs, statuses and credentials from another system need every node to run \
-         release 0.4.0 or later"
-    } else if version < rules::V7 && rows.iter().any(needs_rules_v7) {
-        "second login names, leaving dates, and apps with another hash or eight digits need every \
-         node to run a release after 0.4.0"
-    } else {
-        return Ok(());
-    };
-    let has_second_names = rows.iter().any(|row| !row.second_login_name.is_empty());
-    let next = if version >= rules::V6 && has_second_names {
-        "finish the upgrade, then import the file; --column second_login_name= leaves those names \
-         out, but they cannot be added later"
-    } else {
-        "finish the upgrade, then import the file"
-    };
-    Err(Failure::pre_check(problem).next(next))
 }
 
 /// Adds the name that `--exclude` takes, unless the problem starts with it.
@@ -271,22 +243,5 @@ mod tests {
         );
         assert_eq!(reported("ALEE", "login_name"), by_name);
         assert_eq!(reported("ALEE", "user_id"), "id: ALEE is taken");
-    }
-
-    #[test]
-    fn only_rows_from_another_system_wait_for_the_upgrade() {
-        let moved = [AccountRow {
-            suspended: true,
-            ..AccountRow::default()
-        }];
-        assert!(require_rules(&moved, rules::V6 - 1).is_err());
-        assert!(require_rules(&moved, rules::V6).is_ok());
-        assert!(require_rules(&[AccountRow::default()], rules::V6 - 1).is_ok());
-        let leaver = [AccountRow {
-            leaving_date: "2027-06-30".to_owned(),
-            ..AccountRow::default()
-        }];
-        assert!(require_rules(&leaver, rules::V6).is_err());
-        assert!(require_rules(&leaver, rules::V7).is_ok());
     }
 }

@@ -195,8 +195,8 @@ struct Part<'a> {
     accounts: &'a [AccountRow],
 }
 
-/// The size of a row's data from another system. Other rows count nothing, so that earlier releases
-/// split the same file alike.
+/// The size of a row's data from another system. Other rows count nothing. Both approvers must split
+/// a file alike, also with the CLIs of two releases.
 fn transfer_bytes(row: &AccountRow) -> usize {
     let keys = row.passkeys.iter().map(|key| {
         key.credential_id.len() + key.public_key.len() + key.rp_id.len() + key.user_handle.len()

@@ -62,15 +62,8 @@ async fn resolve(
 }
 
 fn terms(grants: &[Grant]) -> Terms {
-    let digest = |part: &[Grant]| {
-        // An older node returns no ids, so they may still be as typed.
-        let ids = part
-            .iter()
-            .map(|(_, id, _)| id.as_str().to_ascii_uppercase());
-        let ids: Vec<String> = ids.collect();
-        let roles = part.iter().map(|(_, _, role)| role);
-        roles_digest(ids.iter().map(String::as_str).zip(roles))
-    };
+    let digest =
+        |part: &[Grant]| roles_digest(part.iter().map(|(_, id, role)| (id.as_str(), role)));
     Terms {
         participants: 0,
         accounts: u32::try_from(grants.len()).unwrap_or(u32::MAX),
