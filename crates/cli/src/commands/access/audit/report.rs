@@ -74,19 +74,6 @@ pub(super) async fn run(flags: &Access, output: Output) -> Result<(), Failure> {
     require_complete(&summary.gaps)
 }
 
-/// Refuses the report of a node of release 0.6.0, which leaves the reviews out.
-fn require_reviews(beginning: &[u8]) -> Result<(), Failure> {
-    let first_row = beginning
-        .split(|byte| *byte == b'\r')
-        .next()
-        .unwrap_or_default();
-    if String::from_utf8_lossy(first_row).contains(access_report::REVIEW_COLUMNS) {
-        return Ok(());
-    }
-    let what = "this node runs release 0.6.0, so its report would lack the access reviews";
-    Err(Failure::pre_check(what).next("use an upgraded node with --node"))
-}
-
 pub(super) fn require_complete(gaps: &[String]) -> Result<(), Failure> {
     match gaps.is_empty() {
         true => Ok(()),
@@ -130,20 +117,4 @@ pub(super) fn verify(
         format!("access report: signature good{}", lines.collect::<String>())
     })?;
     require_complete(&gaps)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn report_without_the_review_columns_is_refused() {
-        let exit = |text: String| require_reviews(text.as_bytes()).err().map(|it| it.exit);
-        let (columns, reviews) = (access_report::PERSON_COLUMNS, access_report::REVIEW_COLUMNS);
-        assert_eq!(exit(format!("{columns}{reviews}\r\nnote,text")), None);
-        assert_eq!(
-            exit(format!("{columns}\r\nnote{reviews}")),
-            Some(Exit::PreCheck)
-        );
-    }
 }
