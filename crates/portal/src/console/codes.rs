@@ -2,14 +2,13 @@
 
 use askama::Template;
 use proto::admin::v1::GetAccountRequest;
-use proto::{ErrorReason, RequestField};
 
 use super::accounts::{Tag, account_name};
 use super::actions::Action;
 use super::offers::Offers;
 use super::user_list;
 use crate::batch::codes::{self, CODES_MAX, IssuedCodes};
-use crate::i18n::{ConsoleTexts, ListTexts};
+use crate::i18n::ConsoleTexts;
 use crate::user::{Operation, begin_step_up};
 use crate::web::{Failure, Login, Reply, Tone, Visit, Width};
 

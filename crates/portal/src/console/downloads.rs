@@ -1,6 +1,6 @@
 //! The console's lists as CSV files: users, administrators, machines, requests and removals.
 
-use proto::account::v1::{Account, AccountClass};
+use proto::account::v1::Account;
 use proto::admin::v1::{ChangeRequest, ListChangeRequestsRequest, SearchAccountsRequest};
 
 use super::authenticators::has_passkey;

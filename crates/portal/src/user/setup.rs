@@ -89,7 +89,7 @@ struct ActivationPage<'a> {
 pub(super) async fn show(v: Visit) -> Reply {
     let t = UserTexts::get(v.language());
     let user_id = match (v.query("user"), v.login_cookie()) {
-        ("", Some(cookie)) => &cookie.user_name,
+        ("", Some(cookie)) => cookie.user_name.as_str(),
         (user_id, _) => user_id,
     };
     v.page(t.setup, Width::Narrow, &SetupPage { v: &v, t, user_id })

@@ -23,7 +23,6 @@ pub use self::roster::{KeyReader, NodeCertificate, Roster};
 use crate::access::approval::{self, Act, ApprovalMap};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::outcome::Rejection;
-use crate::apply::rules::Rules;
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
 use crate::line::LogId;

@@ -24,6 +24,7 @@ use evidence::run::{RestoreRecord, RestoredBackup, RestoredPeople, RunRecord, Ru
 use printed_text::duration;
 use toolkit::args::Connection;
 use toolkit::exit::{Exit, Failure, file_failure};
+use toolkit::operator::Operator;
 use toolkit::profile::Profile;
 use toolkit::render::{Output, local_time};
 

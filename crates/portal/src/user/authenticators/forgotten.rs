@@ -135,7 +135,7 @@ async fn begin(
     let begun = v.call(request).await?;
     // A passkey needs no typed name.
     let name = if user_id.is_empty() {
-        &begun.user_name
+        begun.user_name.as_str()
     } else {
         user_id
     };

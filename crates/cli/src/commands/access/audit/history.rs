@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::coverage::Coverage;
 use crate::args::Connection;
 use crate::commands::cluster::format::duration;
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::local_time::LocalTime;
 use crate::render::{Output, Table, wire};

@@ -1,6 +1,5 @@
 //! `drill list`: every drill that has ended or was missed, with its verdict.
 
-use domain::audit::sentence;
 use serde_json::json;
 
 use crate::args::Connection;
