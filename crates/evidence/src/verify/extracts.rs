@@ -63,7 +63,6 @@ const SERVICE_CHANGES: [Kind; 29] = [
     Kind::ApplicationRegistered,
     Kind::ClientRetired,
     Kind::SecretOverlapEnded,
-    Kind::ConfirmationTurnedOn,
     Kind::ClientAdmitted,
     Kind::SigningKeyAdded,
     Kind::RetentionSet,
