@@ -136,14 +136,18 @@ fn reason_that_imitates_the_sentence_is_read_whole_from_version_9_on() {
         let mut world = with_misleading_reasons(World::in_session_1_under(version));
         for who in ["ann", "ben"] {
             let command = centre::Command::ChangeNodes {
-                change: Box::new(nodes(&[], &[5])),
+                change: Box::new(nodes(&[1_005], &[5])),
                 reason: reason.to_owned(),
             };
             world.done(&operator(who), Command::Centre(command));
         }
         let row = last(&world, Kind::NodesChanged);
         assert_eq!(row.read_reason(), Some(expected));
-        assert_eq!(row.node_change_text(), "west: remove 5");
+        let text = row.node_change_text();
+        assert!(
+            text.starts_with("west: add 1005 at ") && text.ends_with("; remove 5"),
+            "{text}"
+        );
         assert_eq!(row.reason.is_some(), version == V9);
     }
 }

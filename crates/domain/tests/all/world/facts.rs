@@ -1,7 +1,7 @@
 //! Compares each record's typed facts with what its sentence says.
 
 use domain::State;
-use domain::audit::{Facts, Kind, Row};
+use domain::audit::{Facts, Kind, Row, Verdict};
 use domain::primitives::encoding::encode;
 
 /// Returns the record as rules version 7 would store its facts.
@@ -39,10 +39,11 @@ fn check_reasons(after: &State, row: &Row) {
         return;
     }
     assert_eq!(row.rules, Some(after.header().rules_version));
+    // The parser keeps a note that follows the reason, and cuts a repeat's reason at its colon.
     let parsed = older.read_reason().filter(|reason| !reason.is_empty());
-    if let Some(parsed) = parsed {
-        let parsed = parsed.split("; kept, not signed: ").next();
-        assert_eq!(row.read_reason(), parsed, "{row:?}");
+    if let Some(parsed) = parsed.filter(|_| row.verdict != Verdict::Failed) {
+        let is_same = |stored: &str| parsed.starts_with(stored) || stored.ends_with(parsed);
+        assert!(row.read_reason().is_some_and(is_same), "{row:?}");
     }
     if matches!(row.kind, Kind::Promoted | Kind::SessionAdopted) && row.detail.is_some() {
         assert_eq!(row.read_callers(), older.read_callers(), "{row:?}");

@@ -227,7 +227,7 @@ pub(super) fn event(row: &Row) -> wire::AuditEvent {
             .as_deref()
             .map(crate::edge::approvals::statement),
         client_address: convert::text_or_empty(row.address.as_ref()),
-        reason: convert::text_or_empty(row.participant.as_ref().and(row.read_reason()).as_ref()),
+        reason: convert::text_or_empty(row.participant.as_ref().and(row.read_reason())),
         related_kind: detail::related_kind(row).unwrap_or_default(),
         method: row.method.map(convert::method).unwrap_or_default().into(),
         refusal: detail::refusal(row).unwrap_or_default(),

@@ -484,6 +484,7 @@ fn firm_does_not_see_what_the_help_desk_found() {
         let sent = domain::audit::Row {
             kind: Kind::NoticeSent,
             detail: Some(format!("{} (1)", subject.name())),
+            rules: None,
             ..right.rows[start].clone()
         };
         firm_view(&sent).is_some()
