@@ -42,7 +42,7 @@ impl Tls {
     #[must_use]
     pub fn from_pem(ca: &str, certificate: &str, key: &str, server_name: &str) -> Self {
         let unusable = |what: &str, error: pem::Error| format!("expected {what}, but {error}");
-        let config = || {
+        let config = || -> Result<_, String> {
             let ca = pem::standard_certificates(ca)
                 .map_err(|error| unusable("the CA's certificate", error))?;
             let chain = pem::standard_certificates(certificate)

@@ -132,7 +132,7 @@ impl InputFile {
             text::decode(&bytes)
                 .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?
         };
-        Ok(std::mem::take(&mut text))
+        Ok(std::mem::take(&mut *text))
     }
 
     fn too_large(self) -> io::Error {

@@ -20,7 +20,6 @@ pub(super) fn read<const N: usize>(
     layout: &Layout<N>,
     visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
 ) -> Result<Vec<Note>, ReadError> {
-    let mut notes = Vec::new();
     let start = lines.by_ref().take(HEADER_SEARCH_ROWS);
     let start: Vec<Line> = start.collect::<Result<_, _>>()?;
     if start.len() < HEADER_SEARCH_ROWS && start.iter().all(|line| line.text.trim().is_empty()) {
@@ -36,8 +35,7 @@ pub(super) fn read<const N: usize>(
         }
         table.push(row)?;
     }
-    notes.extend(table.finish());
-    Ok(notes)
+    Ok(table.finish())
 }
 
 /// Tries each delimiter. If none gives a header, the error is that of the closest match.

@@ -40,7 +40,6 @@ pub(super) fn read<const N: usize>(
     layout: &Layout<N>,
     visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
 ) -> Result<Vec<Note>, ReadError> {
-    let mut notes = Vec::new();
     let (mut kept, mut columns, mut keys) = (Vec::new(), BTreeMap::new(), RawRow::default());
     for line in lines {
         let line = line?;
@@ -85,8 +84,7 @@ pub(super) fn read<const N: usize>(
         row.cells.sort_by_key(|(index, _)| *index);
         table.push(row)?;
     }
-    notes.extend(table.finish());
-    Ok(notes)
+    Ok(table.finish())
 }
 
 fn cells(line: &Line) -> Result<Vec<Cell>, ReadError> {

@@ -26,7 +26,8 @@ pub enum KeyError {
     Unreadable,
     /// The text is PEM, but cannot be read in full.
     #[error(
-        "a whole key or certificate, such as one from -----BEGIN PUBLIC KEY----- to its END line, but {0}"
+        "a whole key or certificate, such as one from -----BEGIN PUBLIC KEY----- to its END \
+         line, but {0}"
     )]
     Pem(decode::pem::Error),
     /// The text holds several keys.
@@ -165,6 +166,8 @@ mod tests {
         ] {
             assert_eq!(read(&text), Err(cause), "{text}");
         }
+        let cut_off = read(&format!("{public}{}", public.split_at(60).0)).unwrap_err();
+        assert!(cut_off.to_string().contains("PEM block 2"), "{cut_off}");
     }
 
     #[test]
