@@ -117,7 +117,7 @@ fn write_facts(text: &mut String, access: &AccountAccess<'_>, zone: &Zone, layou
                 let by = &origin.authority;
                 [
                     zone.format(origin.at),
-                    by.requested_by.to_string(),
+                    by.requested_by.clone(),
                     by.approved_by.join("; "),
                     by.event.to_string(),
                     origin.sequence.to_string(),
