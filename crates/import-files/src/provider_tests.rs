@@ -139,8 +139,8 @@ fn apostrophe_stays_in_a_name_and_is_never_guessed_in_an_address() {
 fn name_in_our_own_csv_is_read_without_its_guards() {
     for name in ["Ann;=1+1;Lee", "@ann", "'=Ann"] {
         let mut file = "id,name,email\n".to_owned();
-        let cells = ["A", name, "a@firm.example"].map(spreadsheet::CsvCell::Quoted);
-        spreadsheet::write_csv_row(&mut file, cells, spreadsheet::LineEnd::CrLf);
+        let cells = ["A", name, "a@firm.example"].map(::spreadsheet::CsvCell::Quoted);
+        ::spreadsheet::write_csv_row(&mut file, cells, ::spreadsheet::LineEnd::CrLf);
         assert_eq!(people(&read_text(&file)), [[name, "", "a@firm.example"]]);
     }
 }

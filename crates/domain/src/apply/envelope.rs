@@ -11,7 +11,6 @@ use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::request;
 use crate::audit::Kind;
 use crate::audit::outage::Outage;
-use crate::auth::authenticator::allow_list;
 use crate::auth::{change, initiation, login, token};
 use crate::auth::{migration, revocation};
 use crate::directory::participant;

@@ -62,7 +62,7 @@ impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
             // It copies its removals from the must-repeat items.
-            Self::Record { items, .. } => {
+            Self::Record { .. } => {
                 declare("RecordRemovals", Kind::DroppedRecordsRead, Nothing).plain()
             }
             // It copies its removals from the must-repeat items.

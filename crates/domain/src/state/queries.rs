@@ -23,7 +23,7 @@ use crate::schedule::session::Plan;
 use crate::topology::centre::Centres;
 use crate::topology::cluster::Centre;
 use crate::topology::promotion::PromotionOrder;
-use crate::{CentreName, NodeId, Rejection, SessionId, UnixMs};
+use crate::{CentreName, NodeId, SessionId, UnixMs};
 
 /// Each log entry erases at most this many accounts that belong to deleted participants.
 pub const ERASED_PER_ENTRY: usize = 64;

@@ -4,6 +4,7 @@ use rcgen::{
     BasicConstraints, CertificateRevocationListParams, ExtendedKeyUsagePurpose, IsCa, KeyIdMethod,
     KeyUsagePurpose, RevocationReason, RevokedCertParams, SerialNumber, SigningKey as _,
 };
+use rustls_pki_types::CertificateDer;
 
 use domain::access::policy::Policy;
 use domain::auth::revocation::{Certificate, ListSet, Serial};

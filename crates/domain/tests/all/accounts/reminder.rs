@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use crate::world::*;
 use domain::apply::outcome::Result as ApplyResult;
-use domain::apply::rules;
 use domain::auth::token::TokenId;
 use domain::directory::change_request::Act;
 use domain::directory::notice::{self, Kind, Notice, NoticeId, REMINDED_MAX, REMINDERS_ROOM};

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::world::*;
 use domain::apply::outcome::Result as ApplyResult;
-use domain::apply::rules::V5;
 use domain::audit::{Kind, RepeatReason};
 use domain::auth::portal::Portal;
 use domain::directory::account::import::{Row, Terms, part_digest, roles_digest};

@@ -3,13 +3,11 @@
 use crate::world::*;
 use domain::access::policy::Policy;
 use domain::apply::outcome::Result as ApplyResult;
-use domain::apply::rules;
 use domain::auth::institution::{Institution, Offer};
 use domain::auth::login::Proof;
 use domain::auth::portal::{LANDING_OPTIONS, LandingOption};
 use domain::auth::token::Ending;
 use domain::primitives::encoding;
-use domain::topology::cluster;
 use domain::{Command, Rejection, State};
 
 const LONDON: &str = include_str!("../../../../../deploy/london/institution.toml");

@@ -2,13 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::calendar::reschedule::set;
 use crate::world::*;
-use domain::apply::rules;
 use domain::primitives::encoding;
 use domain::schedule::calendar::{Calendar, Day, Timetable, Zone};
-use domain::topology::cluster;
-use domain::{CentreName, Command, Rejection, UnixMs};
+use domain::{CentreName, UnixMs};
 
 const LONDON: &str = "zone = 'Europe/London'\n";
 

@@ -1,9 +1,9 @@
 //! The standing order's powers to skip an unapproved drill, and to end a silent branch's lease (I14).
 
 use super::unattended::{announce, due, of_witness, skip};
-use super::witness::{change, command, policy, settings};
+use super::witness::{change, policy, settings};
 use crate::world::*;
-use domain::apply::rules::{V6, V7};
+use domain::apply::rules::V7;
 use domain::auth::used_steps::paused_until;
 use domain::drill::records;
 use domain::schedule::session::lease::{self, Standing};

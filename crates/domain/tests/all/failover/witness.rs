@@ -6,7 +6,7 @@ use crate::operators::approval::retire;
 use crate::world::*;
 use domain::access::policy::Policy;
 use domain::access::registration::CallerId;
-use domain::apply::rules::{V4, V5};
+use domain::apply::rules::V5;
 use domain::schedule::session::Fencing;
 use domain::topology::centre::nodes;
 use domain::topology::cluster::{Founding, Node};

@@ -13,7 +13,7 @@ use domain::removal::node;
 use domain::schedule::session;
 use domain::topology::promotion::Loss;
 use domain::topology::{centre, cluster};
-use domain::{Command, Digest, NodeId, Rejection};
+use domain::{Command, Digest, NodeId};
 
 use crate::failover::centre::{begin, change_nodes, nodes, signed_order, terms};
 use crate::world::*;

@@ -8,7 +8,7 @@ use domain::access::registration::{self, CallerId, RegistrationTerms};
 use domain::access::script::{self, KEPT_MS, ScriptOperation};
 use domain::access::script_limit::{EVIDENCE_MARGIN_MS, ScriptLimit};
 use domain::access::update::ClientRules;
-use domain::apply::rules::{V6, V7};
+use domain::apply::rules::V7;
 use domain::audit::Kind;
 use domain::topology::cluster::KeyPin;
 use domain::{Command, Rejection};

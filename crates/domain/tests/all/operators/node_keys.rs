@@ -5,7 +5,6 @@ use domain::access::keys::node::{
     CHAIN_LENGTH_MAX, ENDORSEMENT_BYTES_MAX, Endorsement, KEYS_PER_NODE,
 };
 use domain::access::keys::{self, CheckpointKey};
-use domain::apply::rules;
 use domain::audit::Kind;
 use domain::primitives::encoding;
 use domain::{Actor, Command, NodeId, Rejection, Row, State, UnixMs};

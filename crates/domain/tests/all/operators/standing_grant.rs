@@ -12,7 +12,7 @@ use crate::sessions::shadow::open_named;
 use crate::world::*;
 use domain::access::script::ScriptOperation::{self, Canary, Open, Shadow, SwitchOver};
 use domain::access::script::{self, SHADOW_WINDOW_MS_MAX, STANDING, Terms, WINDOW_MS_MAX};
-use domain::apply::rules::{V4, V5};
+use domain::apply::rules::V5;
 use domain::schedule::session::Command as Step;
 use domain::{Command, Digest, ParticipantId, Rejection};
 

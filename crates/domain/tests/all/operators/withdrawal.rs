@@ -5,7 +5,7 @@ use super::restrictions::{by_both, command, plain, restricted};
 use crate::world::*;
 use domain::access::approval::{Act, Withdrawal, approved_acts};
 use domain::access::registration::Restriction;
-use domain::apply::rules::{V7, V8};
+use domain::apply::rules::V8;
 use domain::audit::{Facts, Kind};
 use domain::auth::migration;
 use domain::directory::participant::ParticipantChange;

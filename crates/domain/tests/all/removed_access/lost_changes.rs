@@ -1,10 +1,9 @@
 //! The changes of a supplied audit trail, which the state keeps for the help desk.
 
-use domain::apply::rules::V7;
+use domain::State;
 use domain::audit::Row;
 use domain::removal::BATCH_MAX;
 use domain::removal::lost::{self, KEPT_MS, LostChanges};
-use domain::{Rejection, State};
 
 use super::thief::promote;
 use crate::world::*;

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::operators::approval::{grant, granted, open, script_actor, scripted, terms};
+use crate::operators::approval::{granted, open, script_actor, scripted, terms};
 use crate::world::*;
 use domain::access::canary;
 use domain::access::script::{self, ScriptOperation, Terms};
 use domain::apply::outcome::Result as ApplyResult;
-use domain::apply::rules;
 use domain::audit::Kind;
 use domain::auth::factor::{CodeProof, Method, NewChannel, Verdict};
 use domain::auth::login::{self, Proof, Subject};

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use domain::access::policy::Policy;
 use domain::access::script::{self, ScriptOperation, Terms};
-use domain::apply::rules::{V7, V8};
+use domain::apply::rules::V7;
 use domain::drill::checks::{DiscardCheck, InitiationCheck};
 use domain::drill::{DrillKind, DrillResult, RECORDS_MAX, UNGRANTED_REFUSALS_MAX, records};
 use domain::drill::{last_failover_pass, last_restore_pass};

@@ -2,7 +2,6 @@
 
 use crate::world::*;
 use domain::apply::outcome::Result as ApplyResult;
-use domain::apply::rules;
 use domain::auth::card::CardRejection;
 use domain::auth::change::{self, StepUpProof};
 use domain::auth::factor::{CardProof, NewChannel};
@@ -10,7 +9,7 @@ use domain::auth::initiation::{self, SecondProof, SetUpTarget};
 use domain::auth::login::Proof;
 use domain::auth::portal::LandingOption::SmartcardOnlineAndReports as Card;
 use domain::directory::change_request::Act;
-use domain::{Answer, CardNumber, Command, Outcome, ProcedureId, Rejection};
+use domain::{Answer, CardNumber, Command, Outcome, ProcedureId};
 
 /// The result of the server's check of a card.
 type Verdict = Result<CardProof, CardRejection>;

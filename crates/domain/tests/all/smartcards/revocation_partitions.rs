@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use crate::world::*;
 use domain::access::policy::Policy;
 use domain::apply::outcome::Result as ApplyResult;
-use domain::apply::rules;
 use domain::auth::login::Proof;
 use domain::auth::portal::LandingOption::SmartcardOnlineAndReports as Card;
 use domain::auth::revocation::{
     self, BRANCH_BYTES_MAX, CertificateScope, Coverage, DistributionPoint, List, Partition,
-    REVOKED_MAX, REVOKED_MAX_V1, ReasonSet, Serial,
+    REVOKED_MAX, ReasonSet, Serial,
 };
 use domain::primitives::encoding;
 use domain::removal::Reply;

@@ -1,8 +1,6 @@
 //! Registering, changing and retiring applications.
 
 use super::*;
-use domain::apply::rules::{V4, V5};
-use domain::auth::portal::SINGLE_SIGN_ON_OPTIONS;
 use domain::sso::application::APPLICATIONS_MAX;
 use domain::sso::client::URIS_MAX;
 

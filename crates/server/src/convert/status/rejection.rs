@@ -205,7 +205,7 @@ fn error_spec(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
             "the change request does not exist or belongs to another participant; list the \
              requests to check its name",
         ),
-        R::UpgradeIncomplete { needed } if *needed <= domain::apply::rules::FLOOR => {
+        R::UpgradeIncomplete { needed } if needed <= domain::apply::rules::FLOOR => {
             ErrorSpec::precondition(
                 ErrorReason::UpgradeIncomplete,
                 "the cluster still has the rules of an earlier release; start the primary's nodes \

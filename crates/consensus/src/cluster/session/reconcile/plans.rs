@@ -88,6 +88,6 @@ pub(super) fn is_below_floor(node: &Node, plan: &Plan) -> bool {
         .filter_map(|voter| node.monitor().report(voter))
         .flat_map(|status| status.lines)
         .filter(|line| line.is_below_floor)
-        .filter_map(|line| wire::read_line_ref(line.line.as_ref()).ok())
+        .filter_map(|line| wire::read_line_ref(line.line).ok())
         .any(|reference| reference.line == branch)
 }

@@ -5,7 +5,7 @@ mod schedule;
 use std::collections::BTreeSet;
 
 use domain::apply::outcome::Result as ApplyResult;
-use domain::apply::rules::{V7, V8};
+use domain::apply::rules::V8;
 use domain::audit::Kind;
 use domain::directory::access_review::{is_open, last_review};
 use domain::directory::account::{self, Account, By};

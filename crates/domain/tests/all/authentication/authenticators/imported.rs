@@ -2,7 +2,6 @@
 
 use super::from_backup::{newcomer, person, recover_from};
 use super::*;
-use domain::apply::rules::{V6, V7};
 use domain::auth::login::Subject;
 use domain::directory::account::import::{Row as ImportRow, part_digest};
 use domain::directory::account::login_name::{self, Identifier, LoginName};

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::calendar::time_zone::drill_on;
-use domain::apply::rules::{V5, V6};
+use domain::apply::rules::V6;
 use domain::audit::Kind;
 use domain::directory::account::{Imported, leaving};
 use domain::directory::change_request::{self, Decision, StaffChange, batch_step_up};

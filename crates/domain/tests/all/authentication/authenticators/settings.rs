@@ -1,7 +1,7 @@
 //! The policy's settings for passkeys, and the rules version that the new commands need.
 
 use super::*;
-use domain::apply::rules::{V4, V5};
+use domain::apply::rules::V4;
 use domain::auth::authenticator::Inventory;
 use domain::auth::change::Reason;
 use domain::topology::promotion::Loss;

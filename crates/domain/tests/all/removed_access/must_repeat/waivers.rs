@@ -233,7 +233,7 @@ fn turning_the_setting_on_is_a_removal_and_an_older_client_keeps_it() {
     let (mut policy, hidden) = ClientRules::new(domain::apply::rules::V6).visible_policy(&on);
     assert_eq!((&policy, hidden), (&off, vec!["two_operator_waivers"]));
     policy.activations_an_hour = 1;
-    let update = Command::SetPolicy { policy, seen };
+    let update = Command::SetPolicy { policy, seen: None };
     for who in ["ann", "ben"] {
         let marked = ClientRules::new(domain::apply::rules::V6).mark(&world.state, update.clone());
         world.done(&operator(who), marked);

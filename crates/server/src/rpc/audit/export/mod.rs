@@ -259,7 +259,7 @@ pub(super) async fn export_oldest(
     call: &CallHead,
     rows: Range<u64>,
 ) -> Result<ResponseStream<wire::ExportAuditResponse>, Refusal> {
-    let mut plan = ExportPlan::main_line(edge, call, true).await?;
+    let mut plan = ExportPlan::main_line(edge, call).await?;
     if plan.start.is_none_or(|start| start.sequence != rows.start) {
         return Err(unavailable(format!(
             "this node lacks record {}",
