@@ -5,7 +5,6 @@ accounts                            prints the people to import
 clients FOLDER RECORD LANGUAGE…     runs the clients
 await RECORD SECONDS                waits until every client is served again
 verdict RECORD                      prints the times, and fails if one is over its limit
-known-faults RECORD…                fails unless the records show each known fault of release 0.5.0
 """
 
 import sys
@@ -15,7 +14,7 @@ from pathlib import Path
 from .clients import people, run_clients
 from .plan import Plan
 from .record import Record
-from .verdict import KNOWN_FAULTS, report
+from .verdict import report
 
 
 def await_service(path: Path, seconds: int) -> bool:
@@ -26,13 +25,6 @@ def await_service(path: Path, seconds: int) -> bool:
         if all(max(record.successes(client), default=0) > began for client in record.checks):
             return True
     return False
-
-
-def shows_known_faults(records: list[Record]) -> bool:
-    found = {name: any(map(shows, records)) for name, shows in KNOWN_FAULTS.items()}
-    for name, is_found in found.items():
-        print(f"{'found' if is_found else 'not found'}: {name}")
-    return all(found.values())
 
 
 def main(arguments: list[str]) -> bool:
@@ -49,8 +41,6 @@ def main(arguments: list[str]) -> bool:
             return await_service(Path(record), int(seconds))
         case ["verdict", record]:
             return report(Record.read(Path(record)))
-        case ["known-faults", *records]:
-            return shows_known_faults([Record.read(Path(record)) for record in records])
         case _:
             sys.exit(__doc__)
     return True

@@ -4,7 +4,7 @@ import unittest
 
 from .plan import PARTS, Plan
 from .record import BALANCER, DIRECT, PORTAL, Check, ClientName, Record
-from .verdict import has_dead_balancers, has_late_channel, last_needed_part, outcomes
+from .verdict import last_needed_part, outcomes
 
 END = 1000
 # Each part is back 100 s after the one before it, so `east` is back at 500 and `portals` at 700.
@@ -48,20 +48,6 @@ class Limits(unittest.TestCase):
         record = planted(("dns", "keys", "east", "west", "balancers", "witness", "portals"))
         needed = [last_needed_part(record, route) for route in (DIRECT, BALANCER, PORTAL)]
         self.assertEqual(needed, ["west", "balancers", "portals"])
-
-
-class KnownFaults(unittest.TestCase):
-    def test_balancers_are_dead_only_if_the_nodes_serve_and_dns_came_later(self) -> None:
-        served = range(501, END)
-        self.assertTrue(has_dead_balancers(planted(balancer=[], direct=served)))
-        self.assertFalse(has_dead_balancers(planted(balancer=[], direct=[])))
-        self.assertFalse(has_dead_balancers(planted(balancer=range(600, END), direct=served)))
-        self.assertFalse(has_dead_balancers(planted(PARTS, balancer=[], direct=served)))
-
-    def test_a_channel_is_late_only_if_others_were_served_and_it_recovers(self) -> None:
-        self.assertTrue(has_late_channel(planted(direct=range(580, END), balancer=range(505, END))))
-        self.assertFalse(has_late_channel(planted(direct=range(580, END), balancer=range(575, END))))
-        self.assertFalse(has_late_channel(planted(direct=[], balancer=range(505, END))))
 
 
 class Plans(unittest.TestCase):

@@ -83,33 +83,3 @@ def report(record: Record) -> bool:
     print(table_row("client", "last needed part", "served after", "longest later stall", "limit"))
     print("\n".join([*(outcome.row() for outcome in found), *(f"FAILED: {it}" for it in problems)]))
     return bool(found) and not problems
-
-
-def has_dead_balancers(record: Record) -> bool:
-    """Whether balancers that started before DNS served nobody again, while the nodes served others."""
-    recovered = {outcome.client.route for outcome in outcomes(record) if outcome.has_recovered()}
-    return (
-        record.events["balancers back"] < record.events["dns on"]
-        and DIRECT in recovered
-        and BALANCER not in recovered
-    )
-
-
-def has_late_channel(record: Record) -> bool:
-    """Whether a direct channel recovered by itself, but more than its limit after another client did."""
-    served = [at for client in record.checks for at in record.successes(client)]
-    return any(
-        began + 1 < at < ended - LIMIT_SECONDS[DIRECT]
-        for outcome in outcomes(record)
-        if outcome.client.route == DIRECT
-        for began, ended in outcome.long_stalls()
-        if ended < record.events["end"]
-        for at in served
-    )
-
-
-# The faults of release 0.5.0.
-KNOWN_FAULTS = {
-    "balancers that start before DNS stay dead": has_dead_balancers,
-    "a direct channel backs off long after the nodes serve": has_late_channel,
-}

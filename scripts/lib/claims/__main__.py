@@ -16,7 +16,6 @@ from contextlib import suppress
 from pathlib import Path
 
 from identity_bench.processes import BenchError
-from year.balancer import DEPLOY
 from year.waiting import FAILURES
 
 from . import cases, oracle
@@ -31,8 +30,8 @@ CASE_S = 600
 STAGGER_S = 8
 
 
-def new_watch(folder: Path, deploy: Path) -> Watch:
-    return Watch(Site(folder, Path(os.environ["TIDEMARK_BIN"]), deploy))
+def new_watch(folder: Path) -> Watch:
+    return Watch(Site(folder, Path(os.environ["TIDEMARK_BIN"])))
 
 
 def run_case(case: str, watch: Watch) -> Json:
@@ -68,8 +67,7 @@ class Batch:
         self.counts: Counter[str] = Counter()
 
     def report_of(self, case: str, folder: Path) -> Json:
-        flags = (f"--in={folder}", f"--deploy={self.flags.deploy}")
-        command = [sys.executable, "-B", "-m", "claims", *flags, case]
+        command = [sys.executable, "-B", "-m", "claims", f"--in={folder}", case]
         # Linux may share the CPU by session, and the relays must not wait for another case's.
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
             self.running.add(process)
@@ -91,11 +89,7 @@ class Batch:
         self.counts.update(report.get("counts", {}))
         found = {check for check, _ in report["violations"]}
         lines = [f"{check}: {text}" for check, text in report["violations"]] + report.get("notes", [])
-        if self.flags.known_faults:
-            missed = cases.KNOWN_FAULTS[case] - found
-            is_pass, verdict = not missed, f"MISSED {', '.join(sorted(missed))}" if missed else "found"
-        else:
-            is_pass, verdict = not found, "VIOLATED" if found else "holds"
+        is_pass, verdict = not found, "VIOLATED" if found else "holds"
         if report["failure"]:
             is_pass, verdict = False, verdict if found else "FAILED"
             lines.append(f"the case did not finish: {report['failure']}")
@@ -125,20 +119,19 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--shard", default="1/1")
     parser.add_argument("--jobs", type=int, default=2)
-    parser.add_argument("--deploy", type=Path, default=DEPLOY)
-    for switch in ("--keep", "--known-faults", "--list", "--stage"):
+    for switch in ("--keep", "--list", "--stage"):
         parser.add_argument(switch, action="store_true")
     parser.add_argument("--in", dest="folder", type=Path, help=argparse.SUPPRESS)
     flags = parser.parse_args()
     # Without a handler, SIGTERM would leave the servers running.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     if flags.folder:
-        print(json.dumps(run_case(flags.cases[0], new_watch(flags.folder, flags.deploy))))
+        print(json.dumps(run_case(flags.cases[0], new_watch(flags.folder))))
         return 0
     if flags.stage:
         case = cases.select(flags.cases, flags.seed)[0] if flags.cases else ""
         with tempfile.TemporaryDirectory(prefix="tidemark-claims-") as folder:
-            watch = new_watch(Path(folder), flags.deploy)
+            watch = new_watch(Path(folder))
             try:
                 with suppress(KeyboardInterrupt), watch.running():
                     stage(watch, case)
@@ -146,12 +139,11 @@ def main() -> int:
                 watch.site.stop()
         return 0
     shard, shards = map(int, flags.shard.split("/"))
-    selected = list(cases.KNOWN_FAULTS) if flags.known_faults else cases.select(flags.cases, flags.seed)
-    selected = selected[shard - 1 :: shards]
+    selected = cases.select(flags.cases, flags.seed)[shard - 1 :: shards]
     if flags.list:
         print(*selected, sep="\n")
         return 0
-    if not flags.known_faults and (not flags.cases or "pairs" in flags.cases):
+    if not flags.cases or "pairs" in flags.cases:
         print(f"the pairs are those of TIDEMARK_SEED={flags.seed}")
     return 0 if Batch(flags).run(selected) else 1
 

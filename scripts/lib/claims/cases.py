@@ -6,7 +6,6 @@ import random
 from identity_bench.processes import BenchError
 
 from .faults import FAULTS
-from .oracle import Check
 
 PAIR_COUNT = 20
 # The losses whose predictions depend on the view from the other side of a cut link.
@@ -18,19 +17,6 @@ DIRECTED = (
     "witness-lost+west-lost",
 )
 SAMPLE = ("front-end-retired", "balancer-disabled", "link-cut+east-lost")
-# The known faults of release 0.5.0, and the checks that each must fail.
-KNOWN_FAULTS = {
-    "front-end-expired": {Check.ANSWER},
-    "front-end-retired": {Check.ANSWER, Check.WARNING},
-    "balancer-disabled": {Check.ANSWER, Check.ALERT, Check.DRILL},
-    "portal-gone": {Check.ALERT},
-    "service-closed": {Check.EXIT_CODE, Check.ALERT, Check.HISTORY},
-    "grant-expired": {Check.JOB},
-    "link-cut+east-lost": {Check.NEEDLESS_STEP, Check.PREDICTION},
-    "east-to-west-cut+east-lost": {Check.HARMFUL_STEP},
-    "west-to-east-cut+east-lost": {Check.PREDICTION},
-    "east-to-witness-cut+link-cut": {Check.PREDICTION},
-}
 
 
 def pairs(seed: int) -> list[str]:

@@ -5,7 +5,7 @@ import re
 from urllib.parse import urlencode
 
 from identity_bench.processes import BenchError
-from year.balancer import EXPORTER
+from year.balancer import DEPLOY, EXPORTER
 from year.machines import METRICS, NODES
 
 from .site import Site
@@ -32,7 +32,7 @@ class Prometheus:
 
     def start(self) -> None:
         site = self.site
-        site.write("alerts.yml", hastened((site.deploy / "monitoring/alerts.yml").read_text()))
+        site.write("alerts.yml", hastened((DEPLOY / "monitoring/alerts.yml").read_text()))
         self.discover(has_portal=True)
         job = {"job_name": "tidemark", "file_sd_configs": [{"files": ["targets.json"]}]}
         intervals = {"scrape_interval": "1s", "evaluation_interval": "1s"}

@@ -17,7 +17,7 @@ from pathlib import Path
 from histories.relay import Lane, Relays
 from identity_bench.processes import BenchError, run
 from identity_bench.provider import PASSWORD, Person
-from year.balancer import shipped_configuration
+from year.balancer import DEPLOY, shipped_configuration
 from year.cli import ALREADY, COMMAND_S, DEGRADED, DONE, Cli, Result
 from year.installation import imported_hash
 from year.journal import Journal
@@ -37,8 +37,8 @@ ACCEPTED = (DONE, DEGRADED, ALREADY)
 
 
 class Site:
-    def __init__(self, folder: Path, binary: Path, deploy: Path) -> None:
-        self.folder, self.binary, self.deploy = folder, binary, deploy
+    def __init__(self, folder: Path, binary: Path) -> None:
+        self.folder, self.binary = folder, binary
         self.machines, self.journal = Machines(folder, binary), Journal(folder)
         # Linux may share the CPU by session. With one each, processes compete as separate machines do.
         self.machines.options = {"start_new_session": True}
@@ -145,7 +145,7 @@ class Site:
             return response.status, response.getheader("Content-Type", ""), response.read()
 
     def start_balancer(self) -> None:
-        host, text = self.machines.host("balancer"), shipped_configuration(self.machines, self.deploy)
+        host, text = self.machines.host("balancer"), shipped_configuration(self.machines)
         self.has_exporter = "prometheus-exporter" in text
         text = text.replace("\nglobal\n", f"\nglobal\n    stats socket {host}:{HEALTH} level admin\n")
         self.write("haproxy.cfg", text)
@@ -188,7 +188,7 @@ class Site:
 
     def run_backup_job(self) -> Result:
         return self.execute(
-            self.deploy / "backup/run",
+            DEPLOY / "backup/run",
             TIDEMARK_BIN=os.fspath(self.binary),
             TIDEMARK_PROFILE="cluster/scripts/backup.profile.toml",
             TIDEMARK_BACKUP_TO="backups",

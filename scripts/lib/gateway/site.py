@@ -22,7 +22,6 @@ from tidemark.admin.v1.change_request_service_pb2_grpc import ChangeRequestServi
 from tidemark.auth.v1 import auth_service_pb2 as auth
 from tidemark.auth.v1.auth_service_pb2_grpc import AuthServiceStub
 from totp import CODE_STEP_SECONDS, code_step, one_time_code
-from year.balancer import DEPLOY
 from year.installation import imported_hash
 from year.machines import BACK, FRONT, MEMBERS, NODES, PEER
 from year.rpc import Channels, call
@@ -56,7 +55,7 @@ class GatewaySite(Site):
     """nginx has the portal's public address, and the gateways have the balancer's."""
 
     def __init__(self, folder: Path, binary: Path) -> None:
-        super().__init__(folder, binary, DEPLOY)
+        super().__init__(folder, binary)
         self.channels = Channels(self.machines)
         # Only the first has a role.
         self.people = [Person(number, secrets.token_bytes(20)) for number in range(2)]

@@ -64,10 +64,6 @@ def run_case(case: str, folder: Path) -> Report:
             return check_history(cluster, scenarios.record(cluster, int(case)).history)
         if case in half_upgraded.HISTORIES:
             return check_history(cluster, half_upgraded.record(cluster, case))
-        if case == half_upgraded.BOTH_SERVE:
-            half_upgraded.first_contact_closes_branch(cluster)
-            cluster.check_alive()
-            return {"verdict": "holds"}
         return check_drill(cluster, case) if case in drills.CASES else check_replaced_leader(cluster, case)
     except FAILURES as error:
         return {"verdict": "failed", "detail": str(error)}

@@ -203,9 +203,6 @@ class Cluster:
         self.cli.approve(f"account import {files}")
 
     def add_machine_accounts(self) -> None:
-        """Adds none to a cluster that an earlier release has created, whose rules may have none."""
-        if self.creator != self.binary or os.environ.get("TIDEMARK_OLD_ENGINE"):
-            return
         self.cli.approve(f"application register {API} --api --machines --allow-drills --issuer={ORIGIN}")
         maker = Administrator(
             self.maker.id,

@@ -1,6 +1,6 @@
 """A directed test: a replaced leader never confirms a token that its successor has ended.
 
-Release 0.4.0 fails it. Its Raft engine credits an old acknowledgement to a later request with the same
+The fault that it looks for: a Raft engine credits an old acknowledgement to a later request with the same
 last entry, and takes that as proof that it still led after the read began.
 """
 

@@ -205,9 +205,7 @@ def postponed(run: Run) -> Nodes:
     """The primary postpones the drill behind a cut link, and the secondary opens it at the old time."""
     run.cut_link_before_drill()
     result = run.postpone_drill(EAST[0])
-    # Until the rules are raised, a node of this release refuses the change.
-    is_mixed = run.cluster.creator != run.cluster.binary
-    if ("UPGRADE_INCOMPLETE" not in result.stdout + result.stderr) if is_mixed else result.code != DEGRADED:
+    if result.code != DEGRADED:
         raise BenchError(f"`calendar set` exited with {result.code}: {result.stderr}")
     run.open_without_primary()
     run.clients.await_progress(WEST, active_tokens=2)

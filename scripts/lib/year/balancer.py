@@ -11,10 +11,10 @@ DEPLOY = Path(__file__).resolve().parents[3] / "deploy"
 EXPORTER = METRICS + 1
 
 
-def shipped_configuration(machines: Machines, deploy: Path = DEPLOY) -> str:
+def shipped_configuration(machines: Machines) -> str:
     """Returns the shipped file, with the addresses of these machines."""
     host = machines.host
-    text = (deploy / "steering/haproxy.cfg").read_text()
+    text = (DEPLOY / "steering/haproxy.cfg").read_text()
     text = re.sub(r"10\.([12])\.0\.(\d)", lambda at: host(NODES[3 * int(at[1]) + int(at[2]) - 4]), text)
     text = text.replace(":7443", f"{host('balancer')}:{FRONT}").replace(":7444", f"{host('balancer')}:{BACK}")
     return text.replace("7447", str(HEALTH)).replace(":8405", f"{host('balancer')}:{EXPORTER}")
