@@ -59,6 +59,5 @@ class BuiltSite:
 def unlisted_pages(docs: Path) -> Iterator[str]:
     listed = {docs / "SUMMARY.md", *listed_pages(docs)}
     for path in files_below(docs):
-        # Such a page only keeps a path that a released binary prints.
-        if path.suffix == ".md" and path not in listed and not path.read_bytes().startswith(b"# Moved\n"):
+        if path.suffix == ".md" and path not in listed:
             yield f"SUMMARY.md does not list {path.relative_to(docs)}"
