@@ -1,5 +1,5 @@
 //! Released commands and flags: recorded from the release's `--help`, checked against the current
-//! argument parser, so that an alias or a hidden flag counts as present.
+//! argument parser.
 //!
 //! An entry is `command | item`. The items are `exists`, `--flag` (a switch), `--flag VALUE`, `-f`,
 //! `#1` (a positional argument), `--flag = choice`, `--flag env NAME` and `requires only --a #1`.
@@ -53,12 +53,10 @@ fn is_named(arg: &Arg, name: &str) -> bool {
         return arg.get_index() == Some(position.parse().unwrap());
     }
     if let Some(long) = name.strip_prefix("--") {
-        return arg.get_long() == Some(long)
-            || arg.get_all_aliases().unwrap_or_default().contains(&long);
+        return arg.get_long() == Some(long);
     }
-    let aliases = arg.get_all_short_aliases().unwrap_or_default();
-    let mut shorts = arg.get_short().into_iter().chain(aliases);
-    shorts.any(|short| name == format!("-{short}"))
+    arg.get_short()
+        .is_some_and(|short| name == format!("-{short}"))
 }
 
 /// Lists the entries of the command at `path` and of its subcommands.

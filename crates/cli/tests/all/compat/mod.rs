@@ -1,4 +1,5 @@
-//! Checks the current build against what each release recorded in `tests/compat/<version>/`.
+//! Checks the current build against the last release's names and every release's stored data, which
+//! are recorded in `tests/compat/<version>/`.
 //!
 //! The promises are in `docs/operate/compatibility.md`; the file formats in `tests/compat/README.md`.
 
@@ -7,9 +8,10 @@ mod commands;
 mod config;
 mod facts;
 mod flags;
-mod older_clients;
 mod people;
 mod portal;
+mod previous_client;
+mod protos;
 mod record;
 mod runner;
 mod scenario;
@@ -17,11 +19,22 @@ mod serde_names;
 mod source;
 mod stored;
 mod upgrade;
+mod upgrade_steps;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use self::upgrade_steps::{CheckedNames, UpgradeSteps};
 use crate::cluster::repository;
+
+/// The files that list one of the last release's names on each line.
+const NAME_LISTS: [&str; 4] = [
+    "flags.txt",
+    "config-keys.txt",
+    "error-reasons.txt",
+    "scripts.txt",
+];
 
 /// The folder of the scenarios and releases. `TIDEMARK_COMPAT_DIR` names another, for trials.
 fn fixtures() -> PathBuf {
@@ -29,12 +42,21 @@ fn fixtures() -> PathBuf {
         .map_or_else(|| repository("tests/compat"), PathBuf::from)
 }
 
-/// The folder of each recorded release.
+/// The folder of each recorded release, oldest first.
 fn releases() -> Vec<PathBuf> {
     let mut releases = entries(&fixtures());
     releases.retain(|path| file_name(path).starts_with(|first: char| first.is_ascii_digit()));
     assert!(!releases.is_empty(), "tests/compat holds no release");
+    releases.sort_by_key(|release| {
+        let parts = file_name(release).split('.');
+        Vec::from_iter(parts.map(|part| part.parse::<u32>().unwrap()))
+    });
     releases
+}
+
+/// The only release whose names are recorded.
+fn last_release() -> PathBuf {
+    releases().pop().unwrap()
 }
 
 /// The releases that recorded `file`. Earlier ones lack the feature that it covers.
@@ -45,19 +67,26 @@ fn releases_with(file: &str) -> Vec<PathBuf> {
     releases
 }
 
-/// Fails with every entry of the recorded list `file` for which `exists` is false.
+/// The entries of one of `NAME_LISTS`, by their names in an upgrade step.
+fn list_names(file: &str) -> BTreeMap<String, String> {
+    let list = read(&last_release().join(file));
+    assert!(!list.is_empty(), "{file} is empty");
+    let name = |entry: &str| entry.trim_end_matches(" | exists").replace(" | ", " ");
+    let named = list.lines().map(|entry| (name(entry), entry.to_owned()));
+    named.collect()
+}
+
+/// Fails unless each entry of the list `file` either `exists` or has an upgrade step.
 fn assert_all_exist(file: &str, mut exists: impl FnMut(&str) -> bool) {
-    for release in releases() {
-        let list = read(&release.join(file));
-        assert!(!list.is_empty(), "{file} is empty");
-        let missing: Vec<&str> = list.lines().filter(|entry| !exists(entry)).collect();
-        assert!(
-            missing.is_empty(),
-            "in {file} of release {}, but not in this build:\n{}",
-            file_name(&release),
-            missing.join("\n")
-        );
+    let mut names = CheckedNames::default();
+    for (name, entry) in list_names(file) {
+        if !exists(&entry) {
+            names.gone.insert(name.clone());
+        }
+        names.recorded.insert(name);
     }
+    let release = last_release();
+    UpgradeSteps::since(&release).assert_match(&names, &release.join(file));
 }
 
 fn read(path: &Path) -> String {
@@ -76,16 +105,14 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// Every file below a folder.
-fn files_below(folder: &Path) -> Vec<PathBuf> {
-    let expand = |path: PathBuf| {
-        if path.is_dir() {
-            files_below(&path)
-        } else {
-            vec![path]
-        }
-    };
-    entries(folder).into_iter().flat_map(expand).collect()
+/// Every file at or below a path.
+fn files_below(path: &Path) -> Vec<PathBuf> {
+    if path.is_dir() {
+        let entries = entries(path);
+        entries.iter().flat_map(|one| files_below(one)).collect()
+    } else {
+        vec![path.to_owned()]
+    }
 }
 
 /// Copies the files of one flat folder into another.

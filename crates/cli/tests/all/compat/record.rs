@@ -75,6 +75,13 @@ fn cluster_with_holds_and_an_archive() {
 
 #[test]
 #[ignore = "needs a released binary: scripts/record-release"]
+fn cluster_with_machines_and_routine_controls() {
+    record(&mut record_cluster("controls"), "controls-files.txt");
+    copy("controls-reopen.txt");
+}
+
+#[test]
+#[ignore = "needs a released binary: scripts/record-release"]
 fn names() {
     let [binary, tree, out] = ["BIN", "SOURCE", "OUT"].map(setting);
     for (name, entries) in [

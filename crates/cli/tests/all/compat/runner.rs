@@ -13,7 +13,8 @@ use super::people::People;
 use super::portal::PortalVisit;
 use super::scenario::{Scenario, Step};
 use super::stored::{LineDigests, NODES};
-use super::{copy_files, files_below, read};
+use super::upgrade_steps::{CheckedNames, UpgradeSteps};
+use super::{copy_files, files_below, read, releases};
 use crate::cluster::{Cluster, code_and_text, free_ports};
 use crate::portal::http::Server;
 
@@ -24,13 +25,14 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const FILL_ROUNDS_MAX: usize = 200;
 /// The commands that create or rebuild a node's state, or decode its log or its audit records, and so
 /// need the nodes' own version.
-const NODE_COMMANDS: [&[&str]; 11] = [
+const NODE_COMMANDS: [&[&str]; 12] = [
     &["init"],
     &["serve"],
     &["log", "list"],
     &["log", "replay"],
     &["backup", "verify"],
     &["backup", "restore"],
+    &["backup", "export"],
     &["audit", "export"],
     &["audit", "verify"],
     &["centre", "report"],
@@ -45,15 +47,13 @@ pub(super) struct Runner {
     witnesses: Vec<Server>,
     pub(super) cluster: Cluster,
     pub(super) variables: BTreeMap<String, String>,
-    /// An older binary, which runs the operators' commands in place of the nodes' binary.
+    /// The last release's binary, which runs the operators' commands in place of the nodes' binary.
     pub(super) client: Option<PathBuf>,
     /// The result of the last `@digests`.
     pub(super) digests: Vec<LineDigests>,
     /// The stdin of the next command.
     input: String,
     last_output: Option<Output>,
-    /// Whether the last command, other than `status`, moved the primary to node 2.
-    has_switched_over: bool,
 }
 
 impl Runner {
@@ -71,27 +71,51 @@ impl Runner {
             digests: Vec::new(),
             input: String::new(),
             last_output: None,
-            has_switched_over: false,
         }
     }
 
     /// Runs a scenario file and returns it with the facts that each step produced.
     ///
-    /// Panics if a step ends with another exit code or lacks a fact that the file lists.
+    /// Panics if a step ends with another exit code or lacks a fact that the file lists, unless a
+    /// later release than the file's gives an upgrade step for that.
     pub(super) fn run(&mut self, path: &Path) -> Scenario {
+        let release = releases().into_iter().find(|one| path.starts_with(one));
+        let upgrade = release.map(|release| UpgradeSteps::since(&release));
+        self.run_with(path, &upgrade.unwrap_or_default())
+    }
+
+    pub(super) fn run_with(&mut self, path: &Path, upgrade: &UpgradeSteps) -> Scenario {
         let mut scenario = Scenario::read(path);
+        let mut names = CheckedNames {
+            recorded: scenario.names(),
+            gone: BTreeSet::new(),
+        };
         for step in &mut scenario.steps {
             let began = Instant::now();
             let mut failures = BTreeSet::new();
             step.facts = loop {
-                match self.attempt(step) {
-                    Ok(facts) => break facts,
-                    Err(failure) => failures.insert(failure),
-                };
+                let (facts, gone) = self.attempt(step);
+                let faults = gone.iter().filter(|(name, _)| !upgrade.covers(name));
+                let faults: String = faults
+                    .map(|(name, text)| format!("`{name}`\n") + text)
+                    .collect();
+                if faults.is_empty() {
+                    // A command that fails loses its facts too, but they need no steps of their own.
+                    if step
+                        .outcome_name()
+                        .is_some_and(|name| gone.contains_key(&name))
+                    {
+                        let lost = step.facts.iter().map(|fact| step.fact_name(fact));
+                        names.gone.extend(lost.filter(|name| upgrade.covers(name)));
+                    }
+                    names.gone.extend(gone.into_keys());
+                    break facts;
+                }
+                failures.insert(faults);
                 // Show all failures: a retry may fail only because an earlier attempt took effect.
                 assert!(
                     step.line.starts_with('~') && began.elapsed() < RETRY_DEADLINE,
-                    "{}: `{}`:\n{}",
+                    "{}: `{}`: gone without an upgrade step:\n{}",
                     path.display(),
                     step.line,
                     Vec::from_iter(failures).join("\n")
@@ -101,21 +125,40 @@ impl Runner {
             // Shown on failure. If a client panics, the failing step follows the last one printed.
             eprintln!("{:>6} ms  {}", began.elapsed().as_millis(), step.line);
         }
+        // The last release's CLI still prints what this build has dropped.
+        if self.client.is_none() {
+            upgrade.assert_match(&names, path);
+        }
         scenario
     }
 
-    fn attempt(&mut self, step: &Step) -> Result<Facts, String> {
+    /// Returns the step's facts, and the name of each recorded result that is gone, with any details.
+    fn attempt(&mut self, step: &Step) -> (Facts, BTreeMap<String, String>) {
         let words = step.words().into_iter().map(|word| self.expand(word));
         let words: Vec<String> = words.collect();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let found = match words[..] {
-            [] => Facts::new(),
-            [first, ..] if first.starts_with('@') => self.directive(&words),
-            [expected, ref arguments @ ..] => self.command(expected, arguments)?,
+        let outcome = match words[..] {
+            [] => Ok(Facts::new()),
+            [directive @ ("@prints" | "@omits"), ref parts @ ..] => {
+                let (_, text) = code_and_text(self.last_output.as_ref().unwrap());
+                let has_all = |line: &str| parts.iter().all(|part| line.contains(*part));
+                let is_expected = text.lines().any(has_all) == (directive == "@prints");
+                is_expected.then(Facts::new).ok_or(text)
+            }
+            [first, ..] if first.starts_with('@') => Ok(self.directive(&words)),
+            [expected, ref arguments @ ..] => self.command(expected, arguments),
         };
-        match facts::missing(&step.facts, &found)[..] {
-            [] => Ok(found),
-            ref missing => Err(format!("the output lacks:\n{}", missing.join("\n"))),
+        match outcome {
+            Ok(found) => {
+                let missing = facts::missing(&step.facts, &found).into_iter();
+                let gone = missing.map(|fact| (step.fact_name(fact), String::new()));
+                let gone = gone.collect();
+                (found, gone)
+            }
+            Err(text) => {
+                let gone = BTreeMap::from([(step.outcome_name().unwrap(), text)]);
+                (Facts::new(), gone)
+            }
         }
     }
 
@@ -131,34 +174,20 @@ impl Runner {
     }
 
     fn command(&mut self, expected: &str, arguments: &[&str]) -> Result<Facts, String> {
-        let output = match arguments {
-            // Only the leader knows `protection.unconfirmed`. Release 0.2.0 recorded it just after
-            // a switchover, in the moment before node 1 hands leadership to node 2.
-            ["status"] if self.has_switched_over => self.execute(&["status", "--node", "2"]),
-            // Releases recorded the keys of an approval among a new cluster's first three records.
-            // The registrations of its two nodes' signing keys now precede that approval.
-            ["audit", "watch", "--from-start", "--count", "3"] => {
-                self.execute(&["audit", "watch", "--from-start", "--count", "5"])
-            }
-            _ => self.execute(arguments),
-        };
-        let (code, text) = code_and_text(&output);
+        let output = self.execute(arguments);
+        let output = &*self.last_output.insert(output);
+        let (code, text) = code_and_text(output);
         let expected_code = expected.trim_start_matches(['~', '=', '-']);
         if !expected_code.split('|').any(|one| one.parse() == Ok(code)) {
             return Err(format!("exit code {code}, not {expected_code}\n{text}"));
         }
         let found = if expected.contains('=') {
-            facts::values(&output)
+            facts::values(output)
         } else if expected.contains('-') {
             Facts::new()
         } else {
-            facts::keys(&output)
+            facts::keys(output)
         };
-        if arguments != ["status"] {
-            self.has_switched_over =
-                arguments.starts_with(&["centre", "switchover", "--to", "west", "--confirm"]);
-        }
-        self.last_output = Some(output);
         Ok(found)
     }
 
@@ -212,12 +241,6 @@ impl Runner {
                 let path = folder.join(file);
                 fs::write(&path, format!("{line}\n{}", read(&path))).unwrap();
             }
-            [directive @ ("@prints" | "@omits"), ref parts @ ..] => {
-                let (_, text) = code_and_text(self.last_output.as_ref().unwrap());
-                let has_all = |line: &str| parts.iter().all(|part| line.contains(*part));
-                let is_printed = text.lines().any(has_all);
-                assert_eq!(is_printed, directive == "@prints", "{words:?}:\n{text}");
-            }
             ["@digests"] => self.digests = self.people.digests(&NODES),
             ["@digests", ref nodes @ ..] => self.digests = self.people.digests(&numbers(nodes)),
             ["@let", name, value] => drop(self.variables.insert(name.into(), value.into())),
@@ -258,6 +281,12 @@ impl Runner {
                 fs::copy(folder.join(from), &temporary).unwrap();
                 fs::create_dir_all(to.parent().unwrap()).unwrap();
                 fs::rename(temporary, to).unwrap();
+            }
+            // The folders of restore drills are named by their time.
+            ["@copy-last-bundle", from, to] => {
+                let mut files = files_below(&folder.join(from));
+                files.retain(|file| file.ends_with("evidence.tmk"));
+                fs::copy(files.last().unwrap(), folder.join(to)).unwrap();
             }
             ["@metrics", node] => return facts::metrics(&self.scrape(node)),
             ["@repeat-until-snapshot", node, ref arguments @ ..] => self.fill(node, arguments),

@@ -12,11 +12,9 @@ use super::{files_below, read};
 
 /// Has a line for each type: its name, and then its members.
 pub(super) const FILE: &str = "stored-names.txt";
-/// Up to release 0.5.0, `witness-rules` was named `witness`.
-const SOURCES: [&str; 4] = [
+const SOURCES: [&str; 3] = [
     "crates/credential/src/keys",
     "crates/domain/src",
-    "crates/witness/src",
     "crates/witness-rules/src",
 ];
 
@@ -26,11 +24,7 @@ const MACROS: [(&str, &str); 1] = [("\ncauses! {", "Cause")];
 /// Lists the serialisable types of a source tree, which must be formatted by rustfmt.
 pub(super) fn record(root: &Path) -> Vec<String> {
     let mut types = vec!["IpAddr V4 V6".to_owned()];
-    let folders = SOURCES.iter().map(|one| root.join(one));
-    for file in folders
-        .filter(|one| one.exists())
-        .flat_map(|one| files_below(&one))
-    {
+    for file in SOURCES.iter().flat_map(|one| files_below(&root.join(one))) {
         let source = read(&file);
         for (call, name) in MACROS {
             types.extend(
@@ -91,8 +85,12 @@ pub(super) struct KnownNames(BTreeSet<String>);
 
 impl KnownNames {
     pub(super) fn read(release: &Path) -> Self {
+        Self::parse(&read(&release.join(FILE)))
+    }
+
+    pub(super) fn parse(text: &str) -> Self {
         let mut names = BTreeSet::new();
-        for line in read(&release.join(FILE)).lines() {
+        for line in text.lines() {
             let (holder, members) = line.split_once(' ').unwrap();
             names.extend(
                 members
@@ -103,11 +101,13 @@ impl KnownNames {
         Self(names)
     }
 
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.contains(&comparable(name))
+    }
+
     /// Returns those of the names that the release lacks.
     pub(super) fn unknown<'a>(&self, names: &'a BTreeSet<String>) -> Vec<&'a str> {
-        let unknown = names
-            .iter()
-            .filter(|name| !self.0.contains(&comparable(name)));
+        let unknown = names.iter().filter(|name| !self.has(name));
         unknown.map(String::as_str).collect()
     }
 

@@ -1,5 +1,5 @@
-//! Released error reasons and scripts. A binary cannot list these, so they are recorded from the
-//! release's source tree and looked up in the current one.
+//! Released error reasons, findings and scripts. A binary cannot list these, so they are recorded from
+//! the release's source tree and looked up in the current one.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
@@ -8,12 +8,11 @@ use std::path::Path;
 use super::{assert_all_exist, file_name, files_below, read};
 use crate::cluster::repository;
 
-/// The folders that define error reasons, switchover check names and calendar findings. A tree need
-/// not have them all: up to release 0.5.0, the reasons were literals in the server.
+/// The sources that define error reasons, findings, switchover check names and calendar findings.
 const REASON_SOURCES: [&str; 5] = [
     "crates/proto/src/reason",
+    "crates/proto/src/health/code.rs",
     "crates/holidays/src",
-    "crates/input/src/holidays",
     "crates/server/src",
     "crates/domain/src/schedule/calendar",
 ];
@@ -85,11 +84,9 @@ struct Literal {
 
 /// The string literals of `REASON_SOURCES`, without comments and test modules.
 fn literals(root: &Path) -> Vec<Literal> {
-    let folders = REASON_SOURCES.map(|folder| root.join(folder));
-    let present = folders.iter().filter(|folder| folder.is_dir());
-    let files: Vec<_> = present.flat_map(|folder| files_below(folder)).collect();
+    let files = REASON_SOURCES.map(|source| files_below(&root.join(source)));
     let mut literals = Vec::new();
-    for path in &files {
+    for path in files.iter().flatten() {
         if IGNORED_FILES.contains(&file_name(path)) {
             continue;
         }

@@ -19,7 +19,7 @@ use tests::cluster::{EAST, balancer, until};
 
 use super::runner::Runner;
 use super::{
-    certificates, entries, file_name, older_clients, read, releases, releases_with, serde_names,
+    certificates, entries, file_name, previous_client, read, releases, releases_with, serde_names,
 };
 use crate::cluster::{TIDEMARK, free_ports};
 use crate::failover::loss::harness::change;
@@ -70,7 +70,7 @@ fn released_data_folders_replay_to_the_same_digests_and_serve_logins() {
 
         runner.run(&release.join("reopen.txt"));
         if release.join(serde_names::FILE).exists() {
-            older_clients::assert_raised_trail_is_readable(&runner, &release);
+            previous_client::assert_raised_trail_is_readable(&runner, &release);
         }
         for node in nodes.into_values() {
             runner.people.runtime.block_on(node.stop());
@@ -124,6 +124,19 @@ fn released_holds_gaps_archives_recoveries_and_imported_credentials_keep_working
         runner.run(&release.join("held-files.txt"));
         let nodes = reopen(&runner, &manifest);
         runner.run(&release.join("held-reopen.txt"));
+        for node in nodes.into_values() {
+            runner.people.runtime.block_on(node.stop());
+        }
+    }
+}
+
+#[test]
+fn released_machines_reviews_controls_and_kept_windows_keep_working() {
+    for release in releases_with("controls.tar.xz") {
+        let (mut runner, manifest) = unpack(&release, "controls");
+        runner.run(&release.join("controls-files.txt"));
+        let nodes = reopen(&runner, &manifest);
+        runner.run(&release.join("controls-reopen.txt"));
         for node in nodes.into_values() {
             runner.people.runtime.block_on(node.stop());
         }

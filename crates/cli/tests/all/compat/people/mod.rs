@@ -1,6 +1,7 @@
-//! Scenario directives that call the gRPC API: logins, 2FA setup, password changes, the clock,
-//! digests and audit exports.
+//! Scenario directives that call the gRPC API: logins, 2FA setup, password changes, machines,
+//! the clock, digests and audit exports.
 
+mod machines;
 mod openid;
 mod passkeys;
 
@@ -167,6 +168,14 @@ async fn run_directive(
         }
         ["@recover", id, code] => passkeys::begin_recovery(clients, person(id), code).await,
         ["@authorize" | "@refresh", ..] => openid::run_directive(clients, words, variables).await,
+        ["@add-machine" | "@add-key" | "@assert" | "@present", ..] => {
+            Box::pin(machines::run_directive(clients, words, variables)).await;
+        }
+        ["@change-password", current, new, "refused", reason] => {
+            let token = token(variables);
+            let changed = clients.change_password(&token, current, new).await;
+            assert_eq!(refused(changed), reason, "{words:?}");
+        }
         ["@token-is-active"] => {
             let token = token(variables);
             assert!(clients.is_valid(&token, token.scope()).await, "{words:?}");

@@ -1,5 +1,5 @@
-//! Checks that a release's CLI keeps working against this build: its signatures, its updates and
-//! its verifier. Most of these need only what the release recorded; two run its binary.
+//! Checks that the last release's CLI keeps working against this build: its signatures, its updates
+//! and its verifier. Most of these need only what the release recorded; two run its binary.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use consensus::storage::export::read_log;
 use domain::access::approval::Act;
 use domain::access::update::keepable_fields;
-use domain::audit::{Facts, Kind};
+use domain::audit::Kind;
 use domain::state::RULES_VERSION;
 use domain::{Command, LineId, State};
 use evidence::export::{Reader, Record};
@@ -16,21 +16,28 @@ use evidence::export::{Reader, Record};
 use super::runner::Runner;
 use super::serde_names::{self, KnownNames, UsedNames};
 use super::stored::{NODES, unpack};
-use super::{entries, file_name, releases, releases_with};
+use super::upgrade_steps::UpgradeSteps;
+use super::{entries, file_name, last_release, releases_with};
 use crate::cluster::{Cluster, TIDEMARK, code_and_text, repository, run, until, with};
 
-/// Returns the names that an export's records use, apart from the facts and the outages that rules
-/// version 8 added. Every trail has those facts, so earlier verifiers stop at the raise of the rules version.
+/// Precedes a stored name, such as `Row.colour`, in an upgrade step: ordinary trails now have it, so
+/// the last release's verifier reports them as newer.
+const TRAIL_WITHOUT: &str = "trail without ";
+
+/// Whether an upgrade step names a field or variant that this build has added.
+pub(super) fn is_added_to_trail(step: &str) -> bool {
+    step.strip_prefix(TRAIL_WITHOUT).is_some_and(|name| {
+        let current = KnownNames::parse(&serde_names::record(&repository("")).join("\n"));
+        current.has(name) && !KnownNames::read(&last_release()).has(name)
+    })
+}
+
+/// Returns the names that an export's records use.
 fn names_in(export: &Path) -> UsedNames {
     let mut used = UsedNames::default();
     for record in Reader::default().take(&fs::read(export).unwrap()).unwrap() {
         match record {
-            Record::Row(row) if row.kind == Kind::OutageRecorded => {}
-            Record::Row(mut row) => {
-                let facts = row.facts.take().and_then(|facts| Facts::before_v8(*facts));
-                row.facts = facts.map(Box::new);
-                used.add(&row);
-            }
+            Record::Row(row) => used.add(&row),
             Record::Checkpoint(checkpoint) => used.add(&checkpoint),
             Record::UnknownRow(link) => panic!("unreadable: {link:?}"),
         }
@@ -38,24 +45,25 @@ fn names_in(export: &Path) -> UsedNames {
     used
 }
 
-/// Fails if the export has any other field or variant that the release's verifier could not decode.
+/// Fails if the export has a field or variant that the release's verifier could not decode, unless an
+/// upgrade step names it.
 pub(super) fn assert_readable(export: &Path, release: &Path) {
-    let (mut used, mut known) = (names_in(export), KnownNames::read(release));
-    // Rules version 8 also stores the causes of release 0.5.0 as they are, without a stand-in.
-    let format_7 = KnownNames::read(&release.with_file_name("0.5.0"));
-    let new_causes = format_7.unknown(&used.written).join(" ");
-    used.written
-        .retain(|name| !name.starts_with("Cause.") || new_causes.contains(name.as_str()));
-    let unknown = known.unknown(&used.written);
+    let (used, mut known) = (names_in(export), KnownNames::read(release));
+    let upgrade = UpgradeSteps::since(release);
+    let unknown = |known: &KnownNames| {
+        let names = known.unknown(&used.written).into_iter();
+        let names = names.map(|name| format!("{TRAIL_WITHOUT}{name}"));
+        Vec::from_iter(names.filter(|name| !upgrade.covers(name)))
+    };
+    let gone = unknown(&known);
     assert!(
-        unknown.is_empty(),
-        "no new feature was used, but {} has names that release {} lacks: {unknown:?}",
+        gone.is_empty(),
+        "no new feature was used in {}, but these are gone without an upgrade step: {gone:?}",
         file_name(export),
-        file_name(release)
     );
     // The check can fail.
     known.forget("Row.verdict");
-    assert_eq!(known.unknown(&used.written), ["Row.verdict"]);
+    assert_eq!(unknown(&known), ["trail without Row.verdict"]);
 }
 
 /// Checks the trail of a release's cluster, once this build has raised its rules version.
@@ -89,7 +97,10 @@ fn await_current_rules(cluster: &Cluster) {
 
 /// Passes each command of the logs that a release exported to `visit`, with the state before it.
 fn replay_logs(release: &Path, mut visit: impl FnMut(&State, &Command)) {
-    for archive in ["files", "held"] {
+    for archive in ["files", "held", "controls"] {
+        if !release.join(format!("{archive}.tar.xz")).exists() {
+            continue;
+        }
         let (runner, _) = unpack(release, archive);
         let mut logs = entries(&runner.folder().join("files"));
         logs.retain(|path| file_name(path).ends_with(".log"));
@@ -108,8 +119,9 @@ fn replay_logs(release: &Path, mut visit: impl FnMut(&State, &Command)) {
 /// Decoding gives every later field its default, so this covers the fields of future releases too.
 #[test]
 fn every_operation_that_a_release_signed_keeps_its_digest() {
-    for release in releases_with(serde_names::FILE) {
-        let mut used = UsedNames::default();
+    let mut used = UsedNames::default();
+    // Logs and audit trails store signatures, so this includes the earlier releases.
+    for release in releases_with("held.tar.xz") {
         replay_logs(&release, |state, command| {
             let (act, approvals) = if let Command::Signed(signed) = command {
                 let act = Act::from_command(state, command).unwrap();
@@ -125,19 +137,19 @@ fn every_operation_that_a_release_signed_keeps_its_digest() {
                 used.add(&act);
             }
         });
-        let names = super::read(&release.join(serde_names::FILE));
-        let is_operations = |line: &&str| line.starts_with("Act ") && line.contains(" Policy ");
-        let operations = names
-            .lines()
-            .find(is_operations)
-            .unwrap()
-            .split(' ')
-            .skip(1);
-        let unsigned: Vec<&str> = operations
-            .filter(|one| !used.written.contains(&format!("Act.{one}")))
-            .collect();
-        assert!(unsigned.is_empty(), "no scenario signs {unsigned:?}");
     }
+    let names = super::read(&last_release().join(serde_names::FILE));
+    let is_operations = |line: &&str| line.starts_with("Act ") && line.contains(" Policy ");
+    let operations = names
+        .lines()
+        .find(is_operations)
+        .unwrap()
+        .split(' ')
+        .skip(1);
+    let unsigned: Vec<&str> = operations
+        .filter(|one| !used.written.contains(&format!("Act.{one}")))
+        .collect();
+    assert!(unsigned.is_empty(), "no scenario signs {unsigned:?}");
 }
 
 /// The stored commands that replace a whole record, by their method.
@@ -151,38 +163,32 @@ const UPDATES: [&str; 6] = [
 ];
 
 #[test]
-fn every_update_keeps_the_fields_that_a_release_does_not_know() {
-    for release in releases_with(serde_names::FILE) {
-        let (mut used, mut methods) = (UsedNames::default(), BTreeSet::new());
-        replay_logs(&release, |_, command| {
-            if UPDATES.contains(&command.method()) {
-                methods.insert(command.method());
-                used.add(command);
-            }
-        });
-        assert_eq!(Vec::from_iter(methods), UPDATES);
-        let mut known = KnownNames::read(&release);
-        let encoded = known.unknown(&used.written);
-        assert!(
-            encoded.is_empty(),
-            "skip these at their default: {encoded:?}"
-        );
-        let dropped = |known: &KnownNames| {
-            let mut unknown = known.unknown(&used.skipped);
-            unknown.retain(|name| keepable_fields().all(|one| !name.ends_with(&format!(".{one}"))));
-            // A standing order has only the powers that its operators signed.
-            unknown.retain(|name| *name != "Settings.protects_drills");
-            // This is an instruction, which no record stores.
-            unknown.retain(|name| *name != "RegistrationTerms.lifts");
-            unknown.join(", ")
-        };
-        assert_eq!(dropped(&known), "", "add these to `domain::access::update`");
+fn every_update_keeps_the_fields_that_the_last_release_does_not_know() {
+    let release = last_release();
+    let (mut used, mut methods) = (UsedNames::default(), BTreeSet::new());
+    replay_logs(&release, |_, command| {
+        if UPDATES.contains(&command.method()) {
+            methods.insert(command.method());
+            used.add(command);
+        }
+    });
+    assert_eq!(Vec::from_iter(methods), UPDATES);
+    let mut known = KnownNames::read(&release);
+    let encoded = known.unknown(&used.written);
+    assert!(
+        encoded.is_empty(),
+        "skip these at their default: {encoded:?}"
+    );
+    let dropped = |known: &KnownNames| {
+        let mut unknown = known.unknown(&used.skipped);
+        unknown.retain(|name| keepable_fields().all(|one| !name.ends_with(&format!(".{one}"))));
+        unknown.join(", ")
+    };
+    assert_eq!(dropped(&known), "", "add these to `domain::access::update`");
 
-        // The check tells a field that is kept from one that is not.
-        known.forget("Policy.credential_import_closed");
-        known.forget("Policy.drill_rto_ms");
-        assert_eq!(dropped(&known), "Policy.drill_rto_ms");
-    }
+    // The check can fail.
+    known.forget("Policy.drill_rto_ms");
+    assert_eq!(dropped(&known), "Policy.drill_rto_ms");
 }
 
 fn previous_binary() -> PathBuf {
@@ -194,7 +200,7 @@ fn previous_binary() -> PathBuf {
 #[test]
 #[ignore = "needs the previous release's binary: scripts/upgrade"]
 fn previous_cli_runs_all_its_commands_on_a_new_cluster() {
-    let release = releases().pop().unwrap();
+    let release = last_release();
     let mut runner = Runner::new(Path::new(TIDEMARK), &release.join("inputs"));
     runner.client = Some(previous_binary());
     runner.run(&release.join("commands.txt"));
@@ -240,7 +246,6 @@ fn previous_cli_updates_and_verifies_across_the_raise_of_the_rules_version() {
 
     assert!(old("audit list --kind RulesRaised").contains(&format!("to {RULES_VERSION}")));
 
-    // The raise's own record has facts that the previous release does not know.
     let export = cluster.path("raised.audit");
     for command in [
         ["audit", "verify", "--all-nodes"],
@@ -248,7 +253,11 @@ fn previous_cli_updates_and_verifies_across_the_raise_of_the_rules_version() {
     ] {
         let output = run(&previous, &with(&command, &["--profile", &profile]));
         let (code, text) = code_and_text(&output);
-        assert!(code == 3 && text.contains("newer"), "{code}: {text}");
+        if UpgradeSteps::since(&last_release()).has_any(TRAIL_WITHOUT) {
+            assert!(code == 3 && text.contains("newer"), "{code}: {text}");
+        } else {
+            assert_eq!(code, 0, "{text}");
+        }
     }
     cluster.expect(&["audit", "verify", "--all-nodes"], 0, &["whole"]);
 }
