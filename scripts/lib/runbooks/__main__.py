@@ -25,7 +25,6 @@ NOT_RUN = {
     "shadow-drill": {
         "--with-participants": "It takes two hours. The scene starts one like it, to cancel it."
     },
-    "upgrade": {"--confirm-logins": "It needs a client that release 0.4.0 registered."},
     "witness": {"witness serve": "It never ends. The scene starts the witness itself."},
 }
 

@@ -80,7 +80,7 @@ def node_restarts(site: Site, follow: Follow) -> None:
     site.aliases = {"west-1:7447": site.address(14)}
     follow("Steps")
     follow("Verify")
-    follow("After the last node")
+    follow("From release 0.4.0")
 
 
 @scene("clock", at="2030-06-08 09:00")
