@@ -203,9 +203,6 @@ class Cluster:
         self.cli.approve(f"account import {files}")
 
     def add_machine_accounts(self) -> None:
-        """Adds none for `old-engine`, whose release has no machines."""
-        if os.environ.get("TIDEMARK_OLD_ENGINE"):
-            return
         self.cli.approve(f"application register {API} --api --machines --allow-drills --issuer={ORIGIN}")
         maker = Administrator(
             self.maker.id,
