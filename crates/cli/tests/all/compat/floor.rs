@@ -9,11 +9,11 @@ use tests::cluster::until;
 
 use super::runner::Runner;
 use super::stored::{reopen, unpack};
-use super::{fixtures, releases, releases_with};
+use super::{fixtures, last_release, read, releases_with};
 
 /// Whether a later release than this one is recorded. The floor is the last release's rules version.
 pub(super) fn is_below(release: &Path) -> bool {
-    releases().last().is_some_and(|last| last != release)
+    last_release() != release
 }
 
 pub(super) fn scenario(name: &str) -> PathBuf {
@@ -36,6 +36,14 @@ fn with_drills(started: &[u64], test: impl Fn(&mut Runner, &BTreeMap<u64, Node>)
             runner.people.runtime.block_on(node.stop());
         }
     }
+}
+
+#[test]
+fn floor_is_the_rules_version_of_the_last_release() {
+    let (runner, _) = unpack(&last_release(), "drill");
+    let founding = read(&runner.cluster.path("nodes/1/founding.json"));
+    let founding: serde_json::Value = serde_json::from_str(&founding).unwrap();
+    assert_eq!(founding["rules_version"], rules::FLOOR);
 }
 
 #[test]

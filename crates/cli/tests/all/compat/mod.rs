@@ -8,6 +8,7 @@ mod commands;
 mod config;
 mod facts;
 mod flags;
+mod floor;
 mod people;
 mod portal;
 mod previous_client;

@@ -60,6 +60,12 @@ fn killed_cluster() {
 
 #[test]
 #[ignore = "needs a released binary: scripts/record-release"]
+fn cluster_in_a_drill() {
+    record_cluster("drill");
+}
+
+#[test]
+#[ignore = "needs a released binary: scripts/record-release"]
 fn cluster_with_a_stolen_account() {
     record(&mut record_cluster("stolen"), "stolen-files.txt");
     copy("stolen-reopen.txt");

@@ -18,7 +18,7 @@ use tests::cluster::{EAST, balancer, until};
 
 use super::runner::Runner;
 use super::{
-    certificates, entries, file_name, previous_client, read, releases, releases_with, serde_names,
+    certificates, entries, file_name, floor, previous_client, read, releases, releases_with,
 };
 use crate::cluster::{TIDEMARK, free_ports};
 
@@ -65,8 +65,10 @@ fn released_data_folders_replay_to_the_same_digests_and_serve_logins() {
         }
         assert!(manifest.lines.iter().any(|one| one.line != "main"));
 
-        runner.run(&release.join("reopen.txt"));
-        if release.join(serde_names::FILE).exists() {
+        if floor::is_below(&release) {
+            runner.run(&floor::scenario("reopen"));
+        } else {
+            runner.run(&release.join("reopen.txt"));
             previous_client::assert_raised_trail_is_readable(&runner, &release);
         }
         for node in nodes.into_values() {
@@ -186,7 +188,7 @@ fn released_timetables_and_policies_parse() {
 }
 
 /// Starts the nodes of an unpacked cluster, and checks that they replay to the recorded digests.
-fn reopen(runner: &Runner, manifest: &Manifest) -> BTreeMap<u64, Node> {
+pub(super) fn reopen(runner: &Runner, manifest: &Manifest) -> BTreeMap<u64, Node> {
     let cluster = runner.cluster.path("");
     certificates::renew_all(&cluster);
     move_to_free_ports(&cluster, manifest.variables["PORT"].parse().unwrap());
