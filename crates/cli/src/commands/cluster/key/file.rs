@@ -145,12 +145,7 @@ pub(super) fn list(path: &Path, source: &UnwrapWith, output: Output) -> Result<(
         "keys": documents, "wraps": wrap_documents(&wraps), "opened_with": keys.opened.wrap,
     });
     output.list(&document, || {
-        let mut table = Table::new(&[
-            "KEY",
-            "PURPOSE",
-            "CREATED",
-            super::public_key_heading(output),
-        ]);
+        let mut table = Table::new(&["KEY", "PURPOSE", "CREATED", "CHECKPOINT PUBLIC KEY"]);
         for (id, purpose, created, public) in &rows {
             table.row([
                 id.to_string(),

@@ -199,7 +199,7 @@ async fn read_live(
              without --profile and TIDEMARK_PROFILE",
         )
     })?;
-    Ok(gaps.unwrap_or_default().into_fencing())
+    Ok(gaps.into_fencing())
 }
 
 pub(crate) async fn run(
