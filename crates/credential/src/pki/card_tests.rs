@@ -340,5 +340,8 @@ fn software_card_loaded_from_pem_signs_validly() {
     let loaded = SoftwareCard::from_pem(fixture.card.pem()).unwrap();
     let signature = loaded.sign(&challenge).unwrap();
     assert!(fixture.verify(&challenge, &signature).is_ok());
-    assert!(matches!(SoftwareCard::from_pem("").err(), Some(Error::Key)));
+    assert!(matches!(
+        SoftwareCard::from_pem("").err(),
+        Some(Error::NoPrivateKey(_))
+    ));
 }

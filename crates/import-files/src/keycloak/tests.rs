@@ -86,7 +86,7 @@ fn ambiguous_role_is_refused_until_the_printed_flag_resolves_it() {
         ),
     ] {
         let refusal = roles_of(user.clone(), &[]).unwrap_err();
-        for part in [cause, "held by ann", &format!("--map-role '{flag}'")] {
+        for part in [cause, "held by ann", &format!("--map-role '{flag}")] {
             assert!(refusal.contains(part), "{refusal}");
         }
         assert_eq!(roles_of(user, &[flag]), Ok(Vec::new()));

@@ -256,8 +256,7 @@ mod tests {
     async fn an_expired_form_is_shown_again_with_its_values() {
         let keys = CookieKeys::parse(&"ab".repeat(32)).unwrap();
         let browser = "b".repeat(32);
-        let token =
-            serde_json::json!({ "browser": browser, "login": "", "page": "/setup", "issued": 0 });
+        let token = serde_json::json!({ "browser": browser, "login": "", "account": "", "page": "/setup", "issued": 0 });
         let form = format!("form={}&user_id=U1", keys.encrypt("form", &token).unwrap());
         let cluster = Cluster::new(&Pool::new([]), &Pool::new([]));
         let (listen, url) = (

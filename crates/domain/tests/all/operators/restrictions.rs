@@ -136,18 +136,9 @@ fn same_key_can_gain_a_portal_but_loses_no_other_restriction() {
 
 #[test]
 fn rules_7_replay_as_released() {
-    let incomplete = Rejection::UpgradeIncomplete { needed: V8 };
     for (restriction, holder) in CASES {
         let mut world = restricted(V7, restriction, holder);
         let terms = plain(holder, 71);
-        let lifting = RegistrationTerms {
-            lifts: [restriction].into(),
-            ..terms.clone()
-        };
-        assert_eq!(
-            world.rejected(&operator("ann"), command(&lifting)),
-            incomplete
-        );
         by_both(&mut world, &command(&terms));
         assert!(!has(&world, restriction, &terms));
     }

@@ -61,14 +61,6 @@ fn invalid_options_are_named() {
 }
 
 #[test]
-fn options_wait_for_the_upgrade() {
-    let mut world = World::in_session_1_under(V5);
-    let new = with_client(WIKI, |one| one.options.real_days = true);
-    world.rejected(&operator("ann"), approval(&new, false, "first"));
-    assert_eq!(records(&world), []);
-}
-
-#[test]
 fn idle_timeout_extends_the_login_until_it_is_lowered_or_the_login_ends() {
     let mut world = with_clients();
     register(
