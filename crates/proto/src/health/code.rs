@@ -203,7 +203,7 @@ catalogue! {
     /// The witness is not at a third site.
     WitnessMisplaced = "WITNESS_MISPLACED", "witness site",
         "docs/runbooks/witness.md#replace-the-witness";
-    /// The nodes run different versions.
+    /// The nodes run different versions, or an unreachable one holds the new rules back.
     VersionsDiffer = "VERSIONS_DIFFER", "versions",
         "docs/runbooks/upgrade.md";
     /// No drill has passed within the policy's interval.

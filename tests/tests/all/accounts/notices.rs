@@ -145,7 +145,7 @@ async fn hour_long_mail_outage_delays_notification_emails_but_loses_none() {
     // Status warns about the backlog, and logins are not delayed.
     until("status reports the mail backlog", async || {
         let reasons = cluster.warnings().await;
-        let is_backlog = |text: &String| text.starts_with("5 notices are waiting to be mailed");
+        let is_backlog = |text: &String| text.contains(": 5 notices are waiting to be mailed");
         reasons.iter().any(is_backlog).then_some(())
     })
     .await;

@@ -368,7 +368,7 @@ async fn slow_and_redirecting_clients_delay_no_other_and_are_reported_then_given
     until("status names the slow client", async || {
         let warnings = cluster.warnings().await;
         let start = "application slow has not confirmed 1 back-channel logout ";
-        warnings.into_iter().find(|text| text.starts_with(start))
+        warnings.into_iter().find(|text| text.contains(start))
     })
     .await;
     let samples = scrape(&cluster, cluster.main_leader().await).await;

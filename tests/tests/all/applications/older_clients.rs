@@ -87,7 +87,7 @@ async fn dry_run_of_a_registration_needs_rules_8_too() {
     let application = RegisterApplicationRequest {
         request_id: cluster.id(),
         settings: Some(ApplicationSettings {
-            application: "trading".to_owned(),
+            application: "ccms".to_owned(),
             label: "Trading".to_owned(),
             portal: Portal::Ccms.into(),
             ..ApplicationSettings::default()

@@ -68,6 +68,8 @@ pub(crate) struct NodeView {
     pub(crate) canary_age_ms: Option<u64>,
     /// Empty if the node has never responded.
     pub(crate) version: String,
+    /// Whether its binary cannot apply the main line's rules.
+    pub(crate) is_too_old: bool,
     /// The reason that the node gave for refusing this node's calls.
     pub(crate) refusal: Option<String>,
     /// Why it cannot use the witness; empty if it can, and `None` if it knows of none.
@@ -101,6 +103,7 @@ impl NodeView {
             clock_is_off: false,
             canary_age_ms: None,
             version: String::new(),
+            is_too_old: false,
             refusal: None,
             witness_problem: None,
             is_ready_to_promote: false,
@@ -326,6 +329,7 @@ fn node_view(edge: &Edge, centre: &Centre, node: &domain::topology::cluster::Nod
             node_view.witness_problem = Some(contact.problem);
         }
         node_view.version = report.version;
+        node_view.is_too_old = report.rules < own.main().state().header().rules_version;
         let mut facts = report.facts.unwrap_or_default();
         node_view.contacts = facts.contacts.take().unwrap_or_default();
         node_view.facts = HostFacts::read(facts);

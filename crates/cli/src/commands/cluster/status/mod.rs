@@ -79,7 +79,14 @@ struct StatusReport {
 impl StatusReport {
     async fn fetch(profile: &Profile, nodes: Vec<Operator>) -> Result<Self, Failure> {
         let asked = Instant::now();
-        let status = Box::pin(source::current_status(nodes));
+        let status = Box::pin(async {
+            let status = source::current_status(nodes).await?;
+            if status.assessment.is_none() {
+                let what = "the node runs a release that is too old for this CLI";
+                return Err(Failure::pre_check(what).next("install this release on every node"));
+            }
+            Ok(status)
+        });
         let status = Box::pin(toolkit::public::assess(profile, status)).await?;
         let rows = lines::rows(&status);
         Ok(Self {

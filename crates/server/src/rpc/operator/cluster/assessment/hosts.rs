@@ -32,7 +32,9 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
         expired_certificates(node, survey.edge.node().base_time(), findings);
     }
     findings.otherwise(Code::KeyFileInvalid, "readable on every reachable node");
-    versions(&nodes, findings);
+    let awaits_raise = survey.state.founding().is_some()
+        && survey.state.header().rules_version < survey.edge.node().versions().rules;
+    versions(survey.views, awaits_raise, findings);
     fence_hooks(&nodes, findings);
     let remote = nodes.iter().filter(|node| !survey.is_here(&node.centre));
     round_trip(
@@ -230,7 +232,12 @@ fn expired_certificates(node: &NodeView, now: UnixMs, findings: &mut Findings) {
     }
 }
 
-fn versions(nodes: &[&NodeView], findings: &mut Findings) {
+/// `awaits_raise` is whether this node knows newer rules than the main line has.
+fn versions(views: &[NodeView], awaits_raise: bool, findings: &mut Findings) {
+    let (nodes, silent): (Vec<&NodeView>, Vec<&NodeView>) =
+        views.iter().partition(|node| node.is_reachable());
+    let too_old = nodes.iter().filter(|node| node.is_too_old);
+    let too_old: Vec<NodeId> = too_old.map(|node| node.id).collect();
     let mut versions: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
     for node in nodes {
         versions.entry(&node.version).or_default().push(node.id);
@@ -239,7 +246,21 @@ fn versions(nodes: &[&NodeView], findings: &mut Findings) {
         .iter()
         .map(|(version, ids)| format!("{version} at node {}", listed(ids)));
     let observed = groups.collect::<Vec<_>>().join("; ");
-    if versions.len() > 1 {
+    if !too_old.is_empty() {
+        let ids = listed(&too_old);
+        let observed = format!("node {ids} is too old to replicate the main line ({observed})");
+        let step = format!("install this release on node {ids}, and restart it");
+        let finding = Finding::new(Code::VersionsDiffer, Impact::Redundancy, observed);
+        findings.add(finding.step(Step::physical(step)).about(&too_old));
+    } else if awaits_raise && versions.len() == 1 && !silent.is_empty() {
+        let ids = listed(&Vec::from_iter(silent.iter().map(|node| node.id)));
+        let observed = format!(
+            "the new rules and their repairs wait for node {ids}, whose version is unknown ({observed})"
+        );
+        let step = format!("start node {ids} with this release; if it will not return, remove it");
+        let finding = Finding::upkeep(Code::VersionsDiffer, Impact::Attention, observed);
+        findings.add(finding.step(Step::physical(step)));
+    } else if versions.len() > 1 {
         let finding = Finding::upkeep(Code::VersionsDiffer, Impact::Attention, observed.clone());
         findings.add(finding.step(Step::physical("finish the rolling upgrade")));
     }
@@ -329,6 +350,27 @@ mod tests {
             )
         };
         findings.all.iter().map(describe).collect()
+    }
+
+    #[test]
+    fn node_that_holds_the_raise_up_or_cannot_follow_it_is_named() {
+        let reasons = |change: fn(&mut NodeView), awaits_raise| {
+            let mut nodes = [1, 2].map(|id| NodeView::example(id, 9));
+            let [_, second] = &mut nodes;
+            change(second);
+            let mut findings = Findings::default();
+            versions(&nodes, awaits_raise, &mut findings);
+            String::from_iter(findings.all.iter().map(Finding::reason))
+        };
+        let silence = |node: &mut NodeView| node.last_contact_ms = None;
+        assert_eq!(reasons(|_| {}, true), "");
+        assert_eq!(reasons(silence, false), "");
+        assert!(reasons(silence, true).contains("wait for node 2"));
+        let too_old = reasons(|node| node.is_too_old = true, false);
+        assert!(
+            too_old.contains("install this release on node 2"),
+            "{too_old}"
+        );
     }
 
     #[test]

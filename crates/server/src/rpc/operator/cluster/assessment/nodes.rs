@@ -333,7 +333,7 @@ fn check_lines(views: &[NodeView], epoch: u64, operators: u32, findings: &mut Fi
             let step = Step::physical(format!("correct that at node {id}"));
             add(Code::NodeNotReady, Impact::Service, observed, step);
         }
-        if !node.is_reachable() {
+        if !node.is_reachable() || node.is_too_old {
             continue;
         }
         if let Some(why) = left_behind(node, epoch) {

@@ -19,7 +19,8 @@ pub(super) fn check(own: NodeId, views: &[NodeView], findings: &mut Findings) {
         if node.is_frozen() {
             frozen.entry(&node.centre).or_default().push(node.id);
         }
-        for lag in &node.stalls {
+        // A binary that is too old has its own finding, and a restart would not help.
+        for lag in node.stalls.iter().filter(|_| !node.is_too_old) {
             let mut finding = stalled(node, lag, &nodes);
             if node.id == own {
                 finding.impact = Impact::Service;
