@@ -342,6 +342,6 @@ fn software_card_loaded_from_pem_signs_validly() {
     assert!(fixture.verify(&challenge, &signature).is_ok());
     assert!(matches!(
         SoftwareCard::from_pem("").err(),
-        Some(Error::NoPrivateKey(_))
+        Some(Error::Pem(_))
     ));
 }
