@@ -37,7 +37,7 @@ pub fn ids(item: &MustRepeat) -> impl Iterator<Item = u32> {
     })
 }
 
-/// Whether the item has a form that nodes of release 0.4.0 cannot decode.
+/// Whether the item retires a key, which rules before version 7 do not hold.
 pub(super) fn is_retirement(item: &MustRepeat) -> bool {
     item.kind == RepeatReason::KeyRetirement || ids(item).next().is_some()
 }

@@ -4,7 +4,7 @@ use super::{LAYERS, layout::crate_code};
 
 /// The columns that a message may advise leaving out. None of them can bar a person. `NAME` stands
 /// for the data that Keycloak's export may lose.
-const DISPENSABLE: [&str; 5] = ["NAME", "id", "passkeys", "roles", "second_login_name"];
+const DISPENSABLE: [&str; 4] = ["NAME", "id", "passkeys", "roles"];
 
 /// The names in each `--column NAME=` that no header follows. A string may continue on the next line.
 fn dropped_columns(code: &str) -> Vec<&str> {

@@ -5,8 +5,13 @@ use domain::apply::rules::FLOOR;
 
 use super::{read, root, sources};
 
-/// `apply`, and the crates that test it under each version.
-const RULE_CRATES: [&str; 3] = ["domain/", "fuzz/", "model/"];
+/// `apply`, the crates that test it under each version, and the readers of stored data.
+const ALLOWED: [&str; 4] = [
+    "domain/",
+    "fuzz/",
+    "model/",
+    "evidence/src/export/dropped/settlement.rs",
+];
 
 /// The names of the versions up to the floor, and of their behaviours.
 fn old_names() -> Vec<String> {
@@ -56,7 +61,7 @@ fn only_apply_asks_for_an_old_behaviour() {
             continue;
         };
         let found = questions(&source, &names);
-        if !found.is_empty() && !RULE_CRATES.iter().any(|name| path.starts_with(name)) {
+        if !found.is_empty() && !ALLOWED.iter().any(|name| path.starts_with(name)) {
             problems.push(format!("{path}: {found:?}"));
         }
     }

@@ -165,8 +165,6 @@ behaviours! {
         overlaps_node_changes_while_degraded,
         /// After a promotion, `strict` stays degraded until the secondary has caught up.
         keeps_strict_degraded,
-        /// The witness knows the members and sessions, and a standing order covers every state.
-        runs_unattended,
     }
     V7 {
         /// A runner can record a shadow drill or a switchover that was refused before it began.

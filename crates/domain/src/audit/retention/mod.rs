@@ -109,9 +109,7 @@ impl Retention {
         }
     }
 
-    /// The legal holds: any automatic one, and then the operators' from the oldest on. Release
-    /// 0.4.0's clients see and lift only the first. Its `doctor` advises lifting an automatic hold,
-    /// and that advice must not lift a matter's.
+    /// The legal holds: any automatic one, and then the operators' from the oldest on.
     pub fn holds(&self) -> impl Iterator<Item = &LegalHold> {
         self.hold.iter().chain(&self.other_holds)
     }
