@@ -43,6 +43,7 @@ pub struct LocalNode {
     pub(super) builders: Arc<Semaphore>,
     /// Whether this process has led a witnessed main line, or had caught up on an earlier one.
     pub(super) had_leader: AtomicBool,
+    pub(super) last_old_entry: Option<UnixMs>,
 }
 
 impl LocalNode {
@@ -57,6 +58,12 @@ impl LocalNode {
     #[must_use]
     pub fn versions(&self) -> &Versions {
         &self.versions
+    }
+
+    /// The time of the last log entry that this node found when it started on rules below the floor.
+    #[must_use]
+    pub fn last_old_entry(&self) -> Option<UnixMs> {
+        self.last_old_entry
     }
 
     /// The cluster's id.

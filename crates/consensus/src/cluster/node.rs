@@ -11,7 +11,7 @@ use domain::topology::cluster::Founding;
 use domain::topology::witness::KeyReader;
 use tokio::sync::{Semaphore, watch};
 
-use super::startup::{open_disk, open_main};
+use super::startup::{last_old_entry, open_disk, open_main};
 use crate::cluster::audit::backfill;
 use crate::cluster::failover::dropped::DroppedTails;
 use crate::cluster::failover::promotion::{self, FailoverClient, OrderVerifier};
@@ -192,6 +192,7 @@ impl Node {
             // contact.
             main.stop().await;
         }
+        let last_old_entry = last_old_entry(&disk, &main.state()).await?;
         let local = LocalNode {
             id,
             founding,
@@ -207,6 +208,7 @@ impl Node {
             trails,
             builders,
             had_leader: false.into(),
+            last_old_entry,
         };
         let local = Arc::new(local);
         let monitor = Arc::new(PeerMonitor::new(&local));

@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use domain::apply::rules;
 use domain::state::State;
-use domain::{ClusterId, LineId, LineRef, NodeId};
+use domain::{ClusterId, LineId, LineRef, NodeId, UnixMs};
+use openraft::EntryPayload;
 
 use super::events;
 use crate::cluster::session::boundary;
@@ -13,6 +15,9 @@ use crate::replication::{Machine, machine};
 use crate::storage::audit::Trails;
 use crate::storage::store::{Disk, Log};
 use crate::storage::{FIRST_EPOCH, identity};
+
+/// How far from a log's end a command is looked for. The entries of elections have no time.
+const TAIL_ENTRIES: u64 = 64;
 
 /// Opens the log, the audit trail and the state machine of a main line.
 pub(super) async fn open_main(
@@ -66,6 +71,30 @@ pub(super) async fn open_disk(
             epoch: epoch.unwrap_or(FIRST_EPOCH),
         };
         Ok((disk, reference))
+    })
+    .await
+}
+
+/// Returns the time of the last entry on any line, if the main line's rules are below the floor.
+/// Call it before this process can have written an entry.
+pub(super) async fn last_old_entry(disk: &Disk, main: &State) -> Result<Option<UnixMs>, Error> {
+    if !rules::is_below_floor(main) {
+        return Ok(None);
+    }
+    let disk = disk.clone();
+    blocking(move || {
+        let mut last = None;
+        for line in disk.lines() {
+            let log = disk.log(&line)?;
+            let (_, end) = log.range();
+            let tail = log.entries(end.saturating_sub(TAIL_ENTRIES), end);
+            for entry in tail.map_err(machine::Error::from)? {
+                if let EntryPayload::Normal(proposed) = entry.payload {
+                    last = last.max(Some(proposed.0.at));
+                }
+            }
+        }
+        Ok(last)
     })
     .await
 }

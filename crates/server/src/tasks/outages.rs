@@ -42,7 +42,12 @@ pub(crate) async fn run(edge: Edge) {
         let path = path.clone();
         move || read(&path)
     });
-    let stored = stored.await.ok().flatten().unwrap_or_default();
+    // Releases below the floor kept no such file. Their service is known to have lasted until their
+    // last entry, which bounds the outage of the upgrade.
+    let stored = stored.await.ok().flatten().unwrap_or_else(|| {
+        let until = edge.node().last_old_entry();
+        Periods::from_iter(until.map(|until| (UnixMs::default(), until)))
+    });
     tokio::select! {
         () = Box::pin(watch(&edge, stored)) => {}
         () = Box::pin(record(&edge)) => {}

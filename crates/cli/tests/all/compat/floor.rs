@@ -4,12 +4,17 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use domain::apply::rules;
+use serde_json::Value;
 use server::node::Node;
 use tests::cluster::until;
 
 use super::runner::Runner;
 use super::stored::{reopen, unpack};
 use super::{fixtures, last_release, read, releases_with};
+use crate::cluster::until_ok;
+
+/// The time between the recorded stop and the start, in the test of the outage.
+const DOWN_MS: u64 = 80_000;
 
 /// Whether a later release than this one is recorded. The floor is the last release's rules version.
 pub(super) fn is_below(release: &Path) -> bool {
@@ -73,4 +78,34 @@ fn secondary_alone_closes_the_old_branch_and_serves_only_once_it_is_promoted_i13
         runner.run(&scenario("secondary"));
         runner.run(&scenario("logins"));
     });
+}
+
+/// The nodes of `drill` were killed in a session at the secondary, and those of `killed` at the primary.
+#[test]
+fn history_bounds_the_outage_of_an_upgrade_with_all_nodes_stopped() {
+    for (archive, kind) in [("drill", "drill"), ("killed", "outage")] {
+        let mut releases = releases_with(&format!("{archive}.tar.xz"));
+        releases.retain(|release| is_below(release));
+        assert!(!releases.is_empty());
+        for release in releases {
+            let (runner, mut manifest) = unpack(&release, archive);
+            manifest.stopped_at = manifest.stopped_at.plus(DOWN_MS);
+            let nodes = reopen(&runner, &manifest);
+            until_ok(&format!("{archive} of {}", release.display()), || {
+                let (_, text) = runner.cluster.operator(&["history", "--output", "json"]);
+                let mut documents = serde_json::Deserializer::from_str(&text).into_iter::<Value>();
+                let history = documents.next().and_then(Result::ok).unwrap_or_default();
+                let event = &history["events"][0];
+                let ms = event["outage_ms"].as_u64().unwrap_or_default();
+                let is_recorded = event["sequence"] != 0 && event["ongoing"] == false;
+                let is_bound = event["outage"] == "at-most" && (DOWN_MS..2 * DOWN_MS).contains(&ms);
+                (event["kind"] == kind && is_recorded && is_bound)
+                    .then_some(())
+                    .ok_or(text)
+            });
+            for node in nodes.into_values() {
+                runner.people.runtime.block_on(node.stop());
+            }
+        }
+    }
 }
