@@ -357,6 +357,7 @@ pub fn check_returning(node: &Node, state: &State, change: &Change) -> Result<()
         .copied()
         .chain(added)
         .filter_map(|id| returning_problem(node, state, id))
+        .map(|problem| format!("{}: {}", problem.cause, problem.step))
         .collect();
     match problems.is_empty() {
         true => Ok(()),
@@ -373,9 +374,19 @@ fn coming_rules(node: &Node, state: &State) -> u32 {
         .max(state.header().rules_version)
 }
 
+/// An obstacle to a node's return, and the step that removes it.
+pub(crate) struct ReturningProblem {
+    pub(crate) cause: String,
+    pub(crate) step: String,
+}
+
 /// Returns why a retired node could not run on this main line, by its latest report. To respond, it
 /// has already shown a valid peer certificate.
-pub(crate) fn returning_problem(node: &Node, state: &State, id: NodeId) -> Option<String> {
+pub(crate) fn returning_problem(
+    node: &Node,
+    state: &State,
+    id: NodeId,
+) -> Option<ReturningProblem> {
     let report = node.monitor().recent_report(id)?;
     let facts = HostFacts::read(report.facts?);
     // A node that has just started reports no keys yet.
@@ -387,18 +398,23 @@ pub(crate) fn returning_problem(node: &Node, state: &State, id: NodeId) -> Optio
         .key_wrapping
         .as_ref()
         .filter(|one| !one.problem.is_empty());
-    let problem = if let Some(key) = missing {
-        format!(
-            "lacks key {}: copy the key file from a node of the primary",
-            key.id
-        )
+    let (cause, step) = if let Some(key) = missing {
+        let step = format!("copy the key file to node {id} from a node of the primary");
+        (format!("lacks key {}", key.id), step)
     } else if let Some(wrapping) = wrapping {
-        format!("cannot unwrap its key file: {}", wrapping.problem)
+        let step = format!("repair the key source of node {id}");
+        (
+            format!("cannot unwrap its key file ({})", wrapping.problem),
+            step,
+        )
     } else if report.rules < coming_rules(node, state) {
-        format!("runs version {}: upgrade it", report.version)
+        let step = format!("install this release on node {id}, and restart it");
+        (format!("runs version {}", report.version), step)
     } else {
         let (file, _) = expired_anchors(&facts.certificates, node.base_time()).next()?;
-        format!("trusts only expired certificates in {file}: replace them")
+        let step = format!("replace the certificates in {file} at node {id}");
+        (format!("trusts only expired certificates in {file}"), step)
     };
-    Some(format!("node {id} {problem}"))
+    let cause = format!("node {id} {cause}");
+    Some(ReturningProblem { cause, step })
 }

@@ -79,14 +79,7 @@ struct StatusReport {
 impl StatusReport {
     async fn fetch(profile: &Profile, nodes: Vec<Operator>) -> Result<Self, Failure> {
         let asked = Instant::now();
-        let status = Box::pin(async {
-            let status = source::current_status(nodes).await?;
-            if status.assessment.is_none() {
-                let what = "the node runs a release that is too old for this CLI";
-                return Err(Failure::pre_check(what).next("install this release on every node"));
-            }
-            Ok(status)
-        });
+        let status = Box::pin(async { assessed(source::current_status(nodes).await?) });
         let status = Box::pin(toolkit::public::assess(profile, status)).await?;
         let rows = lines::rows(&status);
         Ok(Self {
@@ -116,6 +109,15 @@ impl StatusReport {
         }
         text
     }
+}
+
+/// Refuses a status without an assessment, whose three answers would be blank.
+fn assessed(status: GetStatusResponse) -> Result<GetStatusResponse, Failure> {
+    if status.assessment.is_none() {
+        let what = "the node runs a release that is too old for this CLI";
+        return Err(Failure::pre_check(what).next("install this release on every node"));
+    }
+    Ok(status)
 }
 
 /// Maps the verdict to an exit code. The next step is already in the output.
@@ -526,6 +528,15 @@ mod tests {
         assert_eq!(exit(Verdict::Warning, false), None);
         assert_eq!(exit(Verdict::Warning, true), Some(Exit::Loss));
         assert_eq!(exit(Verdict::Error, false), Some(Exit::Loss));
+    }
+
+    #[test]
+    fn status_of_a_node_that_sends_no_assessment_is_refused() {
+        let mut status = GetStatusResponse::default();
+        let refused = assessed(status.clone()).err().map(|failure| failure.exit);
+        assert_eq!(refused, Some(Exit::PreCheck));
+        status.assessment.get_or_insert_default();
+        assert!(assessed(status).is_ok());
     }
 
     #[test]

@@ -17,7 +17,7 @@ use super::parts::witness_runs;
 use super::survey::Survey;
 use crate::edge::monitor::views::{NodeView, listed};
 use crate::edge::monitor::witness::{Obstacle, WitnessView, awaits_reinstatement};
-use crate::failover::membership::returning_problem;
+use crate::failover::membership::{ReturningProblem, returning_problem};
 
 const UNPROTECTED: &str = "the data is not protected";
 const NO_TAKEOVER: &str = "the loss of the primary would need operators";
@@ -103,7 +103,7 @@ pub(super) enum OldPrimary {
     /// It is back, and operators must reinstate it, for this reason if an order should have.
     AwaitsOperators(Option<String>),
     /// It is back, but one of its nodes has this problem.
-    Unfit(String),
+    Unfit(ReturningProblem),
 }
 
 /// Returns the replaced primary and its state, until it has nodes again.
@@ -201,8 +201,8 @@ fn old_primary(survey: &Survey<'_>) -> Option<Finding> {
             (format!("is back{}", because.unwrap_or_default()), step)
         }
         OldPrimary::Unfit(problem) => (
-            format!("cannot be reinstated yet, because {problem}"),
-            Step::physical("correct that at the node"),
+            format!("cannot be reinstated yet, because {}", problem.cause),
+            Step::physical(problem.step),
         ),
     };
     let (code, how) = if awaits_reinstatement(state) {
