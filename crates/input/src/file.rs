@@ -158,12 +158,13 @@ pub fn parse_toml<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, toml:
         if custody::pkcs11::may_hold_pin(text) {
             error.set_input(None);
         }
-        without_password(&error, text).unwrap_or(error)
+        reworded(&error, text).unwrap_or(error)
     })
 }
 
-/// Rewrites an error whose line has a URL with a login, or a misplaced `password` key.
-fn without_password(error: &toml::de::Error, text: &str) -> Option<toml::de::Error> {
+/// Rewrites an error whose line has a look-alike character, a URL with a login, or a misplaced
+/// `password` key.
+fn reworded(error: &toml::de::Error, text: &str) -> Option<toml::de::Error> {
     let has_login = |text: &str| {
         let rest = text
             .split_once("://")
@@ -171,7 +172,9 @@ fn without_password(error: &toml::de::Error, text: &str) -> Option<toml::de::Err
         rest.is_some_and(|(login, _)| login.contains(':'))
     };
     let index = text.get(..error.span()?.start)?.matches('\n').count();
+    let lookalike = typed_text::lookalike(text, error.span());
     let message = match error.message() {
+        _ if let Some(cause) = &lookalike => cause,
         message if has_login(message) => {
             "invalid value; it is not shown, as it may hold a password"
         }
@@ -194,6 +197,29 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, bytes).unwrap();
         kind.read_text(file.path())
+    }
+
+    #[test]
+    fn pasted_character_is_named_only_where_it_breaks_the_syntax() {
+        let refusal = |text: &str| {
+            let parsed = parse_toml::<std::collections::BTreeMap<String, u8>>(text);
+            parsed.unwrap_err().to_string()
+        };
+        for (text, code) in [
+            ("a\u{a0}= 1", "U+00A0"),
+            ("a =\u{a0}1", "U+00A0"),
+            ("a =\u{a0}\"x\"", "U+00A0"),
+            ("a = 1\u{3000}", "U+3000"),
+            ("a = 1\n\u{a0}\n", "line 2: a no-break"),
+            ("\u{a0}\u{a0}a = 1", "U+00A0"),
+            ("a = \u{201c}x\u{201d}", "U+201C"),
+            ("a = 1\n\u{feff}b = 2", "U+FEFF"),
+        ] {
+            assert!(refusal(text).contains(code), "{text:?}: {}", refusal(text));
+        }
+        for text in ["a = \"x\u{a0}y\"", "a = # \u{a0}", "a = x", "a"] {
+            assert!(!refusal(text).contains("U+"), "{text:?}");
+        }
     }
 
     #[test]

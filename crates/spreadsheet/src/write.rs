@@ -24,7 +24,7 @@ pub enum CsvCell<'a> {
     Id(&'a str),
 }
 
-/// What ends a row.
+/// The line break after each row.
 #[derive(Debug, Clone, Copy)]
 pub enum LineEnd {
     /// For files, as in RFC 4180.

@@ -1,6 +1,5 @@
 //! Flags that many commands share. A command's own flags are in its module.
 
-use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -121,11 +120,10 @@ pub fn accept_if_done(
 pub fn read_input(kind: InputFile, path: &Path) -> Result<String, Failure> {
     let text = kind.read_text(path);
     let text = text.map_err(|error| file_failure("read", path, &error))?;
-    // An empty file can mean "remove everything". An empty pipe means that its writer failed.
-    let is_pipe = path.metadata().is_ok_and(|it| it.file_type().is_fifo());
-    if text.is_empty() && is_pipe {
-        let what = format!("nothing arrived on {}", path.display());
-        return Err(Failure::pre_check(what).next("check the command that writes to the pipe"));
+    // A failed export or download leaves such a file, which must not mean "remove everything".
+    if text.trim().is_empty() {
+        let what = format!("{} is empty", path.display());
+        return Err(Failure::pre_check(what).next("check the command that wrote it"));
     }
     Ok(text)
 }

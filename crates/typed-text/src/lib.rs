@@ -101,6 +101,28 @@ fn ascii_digit(c: char) -> Option<char> {
         .find_map(|zero| char::from_digit(u32::from(c).checked_sub(*zero)?, 10))
 }
 
+/// Names the pasted character at the place of a TOML error, if there is one. The parser's own message
+/// would puzzle the reader, because the character looks right on the screen.
+#[must_use]
+pub fn lookalike(text: &str, place: Option<std::ops::Range<usize>>) -> Option<String> {
+    let place = place?;
+    // The parser may stop just after the character.
+    let start = text.floor_char_boundary(place.start.saturating_sub(1));
+    let end = text.ceil_char_boundary(place.end.max(place.start + 1));
+    let unquoted = text.get(start..end)?.split(['"', '\'', '#']).next()?;
+    unquoted.chars().find_map(|c| {
+        let (name, fix) = match c {
+            '\u{2018}'..='\u{201f}' => ("a typographic quote", "type a straight one"),
+            _ if is_invisible(c) => ("an invisible character", "type the line again"),
+            _ if c.is_whitespace() && !c.is_ascii() => {
+                ("a no-break or other special space", "type an ordinary one")
+            }
+            _ => return None,
+        };
+        Some(format!("{name} (U+{:04X}); {fix}", u32::from(c)))
+    })
+}
+
 /// Whether `c` is an invisible format character, as often found in pasted text.
 #[must_use]
 pub fn is_invisible(c: char) -> bool {

@@ -31,7 +31,9 @@ impl SharedSettings {
             invalid(format!(
                 "line {}: {}",
                 line_index(&text, &error) + 1,
-                error.message()
+                typed_text::lookalike(&text, error.span())
+                    .as_deref()
+                    .unwrap_or(error.message())
             ))
         })?);
         if settings.0.is_empty() {

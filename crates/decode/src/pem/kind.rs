@@ -1,6 +1,6 @@
 //! The kinds of PEM block, and their labels.
 
-/// What a block holds.
+/// The kind of a block's content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// An X.509 certificate.

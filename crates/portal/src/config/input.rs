@@ -73,7 +73,9 @@ pub(super) fn read_toml<T: DeserializeOwned>(
     toml::from_str(&text).map_err(|error| {
         let before = error.span().and_then(|span| text.get(..span.start));
         let line = before.unwrap_or_default().matches('\n').count() + 1;
-        let problem = format!("line {line}: {}", error.message().trim_end());
+        let lookalike = typed_text::lookalike(&text, error.span());
+        let cause = lookalike.as_deref().unwrap_or(error.message().trim_end());
+        let problem = format!("line {line}: {cause}");
         ConfigError::in_file(setting, path, problem)
     })
 }

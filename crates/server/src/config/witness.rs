@@ -61,7 +61,7 @@ impl WitnessConfig {
             path: path.to_owned(),
             source,
         })?;
-        let file: File = toml::from_str(&text).map_err(|source| Error::Form {
+        let file: File = input::file::parse_toml(&text).map_err(|source| Error::Form {
             path: path.to_owned(),
             source: Box::new(source),
         })?;

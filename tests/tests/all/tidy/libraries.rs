@@ -10,7 +10,7 @@ const LIBRARIES: [(&str, &str); 4] = [
     ("shlex", "printed-text"),
 ];
 
-/// What to call, its file, and the code that gives a copy away.
+/// The function to call, its file, and the code that gives a copy away.
 const JOBS: [(&str, &str, &[&str]); 4] = [
     (
         "spreadsheet::write_csv_row",

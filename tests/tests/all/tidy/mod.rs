@@ -35,7 +35,7 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 13] = [
 
 /// The workspace crates on which each crate may depend.
 const LAYERS: &[(&str, &[&str])] = &[
-    ("domain", &["set-hash", "witness-rules"]),
+    ("domain", &["set-hash", "typed-text", "witness-rules"]),
     ("credential", &["decode", "typed-text", "domain"]),
     ("custody", &["decode", "credential", "supervisor"]),
     ("boxed", &[]),
@@ -79,7 +79,14 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     (
         "input",
-        &["decode", "holidays", "domain", "credential", "custody"],
+        &[
+            "decode",
+            "typed-text",
+            "holidays",
+            "domain",
+            "credential",
+            "custody",
+        ],
     ),
     ("client", &["decode", "proto"]),
     ("spreadsheet", &["decode", "typed-text"]),
@@ -269,7 +276,10 @@ fn the_pure_crates_read_no_clock_no_randomness_and_do_no_io() {
     ];
     for (path, text) in sources() {
         let inside = path.iter().any(|part| {
-            part == "domain" || part == "set-hash" || part.to_string_lossy().ends_with("-rules")
+            ["domain", "set-hash", "typed-text"]
+                .iter()
+                .any(|pure| part == *pure)
+                || part.to_string_lossy().ends_with("-rules")
         }) && path.components().any(|part| part.as_os_str() == "src");
         let code = text
             .lines()

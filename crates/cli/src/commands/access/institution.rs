@@ -59,7 +59,7 @@ pub(crate) fn read(path: &Path) -> Result<Box<Institution>, Failure> {
             .next("correct the file and run the command again")
     };
     let institution: Institution =
-        toml::from_str(&text).map_err(|error| invalid(&error.to_string()))?;
+        input::file::parse_toml(&text).map_err(|error| invalid(&error.to_string()))?;
     match institution.problems().as_slice() {
         [] => Ok(Box::new(institution)),
         problems => Err(invalid(&problems.join("\n  "))),

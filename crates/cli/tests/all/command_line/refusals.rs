@@ -241,7 +241,7 @@ fn node_with_clock_a_year_ahead_neither_leads_nor_changes_cluster_time() {
 const S2: &str = "S2-2023-06-10";
 
 #[test]
-fn invalid_timetable_is_rejected_by_lint_set_and_init() {
+fn invalid_timetable_or_policy_is_rejected_by_every_command_and_never_signed() {
     let cluster = Cluster::start();
     let good = fs::read_to_string(cluster::repository("deploy/demo/timetable.toml")).unwrap();
     let folder = tempfile::tempdir().unwrap();
@@ -254,6 +254,9 @@ fn invalid_timetable_is_rejected_by_lint_set_and_init() {
             good.replace("opens = \"22:00\"", "opens = \"19:30\""),
             &["S1-2023-06-10", "S2-2023-06-10", "overlap"][..],
         ),
+        (good.replacen("opens =", "opens\u{a0}=", 1), &["no-break"]),
+        (String::new(), &["is empty"]),
+        ("\u{feff}\r\n".to_owned(), &["is empty"]),
     ];
     let (_, before) = cluster.operator(&["calendar", "show"]);
     for (text, words) in cases {
@@ -282,7 +285,33 @@ fn invalid_timetable_is_rejected_by_lint_set_and_init() {
         assert_contains(&output, words);
         assert!(!dir.exists(), "a rejected init left a folder behind");
     }
+    // Only the cluster knows its centres.
+    let file = write(
+        folder.path(),
+        "wset.toml",
+        &good.replace("\"west\"", "\"wset\""),
+    );
+    for command in [
+        &["calendar", "lint", "--timetable"][..],
+        &["calendar", "set"],
+    ] {
+        let arguments = cluster::with(command, &[&file]);
+        cluster.expect(&arguments, PRE_CHECK, &["there is no centre wset"]);
+    }
     assert_eq!(cluster.operator(&["calendar", "show"]).1, before);
+
+    let (_, policy) = cluster.operator(&["policy", "show"]);
+    let contact = policy
+        .lines()
+        .find(|it| it.starts_with("support_contact ="));
+    let policy = policy.replace(contact.unwrap(), "support_contact = \"\"");
+    let file = write(folder.path(), "policy.toml", &policy);
+    let text = cluster.expect(
+        &["policy", "set", &file],
+        PRE_CHECK,
+        &["must have 1 to 256"],
+    );
+    assert!(!text.contains("before and after"), "{text}");
 }
 
 #[test]

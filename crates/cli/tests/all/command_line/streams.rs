@@ -57,8 +57,8 @@ fn a_dash_that_cannot_be_a_stream_is_refused_and_creates_nothing() {
         ("backup verify - --keys -", USAGE, "only one argument"),
         ("backup verify - --keys /dev/stdin", USAGE, "only one"),
         ("backup verify -", MISMATCH, "is empty"),
-        ("calendar set --holidays -", PRE_CHECK, "nothing arrived"),
-        ("calendar set -", PRE_CHECK, "nothing arrived"),
+        ("calendar set --holidays -", PRE_CHECK, "is empty"),
+        ("calendar set -", PRE_CHECK, "is empty"),
         ("status", PRE_CHECK, "Connection refused"),
     ] {
         expect(&cluster, command, b"", code, words);

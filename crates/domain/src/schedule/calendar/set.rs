@@ -11,14 +11,14 @@ use crate::state::{Digested, State};
 use crate::topology::centre::Centres;
 use crate::topology::cluster;
 
-/// Returns the reasons why `calendar` cannot replace the current one: a message for each session
-/// that has already opened and cannot be changed in that way, and one if it would delay go-live.
+/// Returns the reasons why `calendar` cannot replace the current one, by trying it on a copy.
 #[must_use]
 pub fn calendar_refusals(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<String> {
-    let tried = session::reschedule(&mut state.clone(), calendar, now);
-    let mut refusals = tried.err().unwrap_or_default();
-    refusals.extend(go_live_refusal(state, calendar, now));
-    refusals
+    match replace(&mut state.clone(), calendar, now) {
+        Ok(()) => Vec::new(),
+        Err(Rejection::BadValues(problems)) => problems,
+        Err(rejection) => vec![format!("the cluster would refuse it: {}", rejection.code())],
+    }
 }
 
 /// Go-live begins at local midnight, so a zone further west would let cards work for longer. One
@@ -51,27 +51,26 @@ fn go_live_refusal(state: &State, calendar: &Calendar, now: UnixMs) -> Option<St
 
 pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar) -> Effect {
     let event = Event::new(Kind::CalendarSet);
-    if let Err(rejection) = cluster::may_set(state, context) {
-        return Effect::rejected(rejection, event);
+    match cluster::may_set(state, context).and_then(|()| replace(state, calendar, context.now)) {
+        Ok(()) => Effect::done(Answer::Nothing, event),
+        Err(rejection) => Effect::rejected(rejection, event),
     }
+}
+
+fn replace(state: &mut State, calendar: &Calendar, now: UnixMs) -> Result<(), Rejection> {
     let problems = state
         .founding()
         .map(|founding| founding.problems_of(calendar))
         .unwrap_or_default();
     if !problems.is_empty() {
-        return Effect::rejected(Rejection::BadValues(problems), event);
+        return Err(Rejection::BadValues(problems));
     }
-    if let Some(problem) = go_live_refusal(state, calendar, context.now) {
-        return Effect::rejected(Rejection::BadValues(vec![problem]), event);
+    if let Some(problem) = go_live_refusal(state, calendar, now) {
+        return Err(Rejection::BadValues(vec![problem]));
     }
-    let withdrawn = match session::withdrawn::after_change(state, calendar, context.now) {
-        Ok(withdrawn) => withdrawn,
-        Err(rejection) => return Effect::rejected(rejection, event),
-    };
-    if state.rules().reschedules_open_sessions()
-        && let Err(problems) = session::reschedule(state, calendar, context.now)
-    {
-        return Effect::rejected(Rejection::BadValues(problems), event);
+    let withdrawn = session::withdrawn::after_change(state, calendar, now)?;
+    if state.rules().reschedules_open_sessions() {
+        session::reschedule(state, calendar, now).map_err(Rejection::BadValues)?;
     }
     state.header.withdrawn = withdrawn;
     state.calendar = Digested::new(Calendar {
@@ -91,5 +90,5 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar)
         };
         state.centres = Some(Digested::new(centres));
     }
-    Effect::done(Answer::Nothing, event)
+    Ok(())
 }

@@ -383,7 +383,9 @@ fn syntax(text: &str, error: &toml::de::Error) -> Problem {
         text.get(..span.start)
             .map_or(1, |before| before.matches('\n').count() + 1)
     });
-    Problem::new(format!("line {line}"), error.message().to_owned())
+    let cause =
+        typed_text::lookalike(text, error.span()).unwrap_or_else(|| error.message().to_owned());
+    Problem::new(format!("line {line}"), cause)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

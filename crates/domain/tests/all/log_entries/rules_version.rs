@@ -123,6 +123,16 @@ fn line_below_the_floor_admits_only_the_ways_out_of_there() {
             refused: Vec::new(),
             reason: "lost".to_owned(),
         }),
+        Command::Centre(domain::topology::centre::Command::ChangeNodes {
+            change: Box::new(domain::topology::centre::nodes::Change {
+                centre: "west".parse().unwrap(),
+                add: Vec::new(),
+                remove: [domain::NodeId(6)].into(),
+                tail: None,
+                moved: None,
+            }),
+            reason: "dead".to_owned(),
+        }),
     ];
     let others = [
         Command::Session(Open {

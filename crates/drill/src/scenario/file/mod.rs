@@ -211,7 +211,7 @@ impl Drill {
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        let drill: Self = toml::from_str(text).map_err(|error| error.to_string())?;
+        let drill: Self = input::file::parse_toml(text).map_err(|error| error.to_string())?;
         if drill.version == VERSION {
             Ok(drill)
         } else {

@@ -30,7 +30,8 @@ fn text(policy: &Policy) -> Result<String, Refusal> {
 /// list may be cut.
 fn parse_problem(source: &str, error: &toml::de::Error) -> String {
     const QUOTED_CHARS_MAX: usize = 60;
-    let message = error.message();
+    let lookalike = typed_text::lookalike(source, error.span());
+    let message = lookalike.as_deref().unwrap_or(error.message());
     let keys_at = message.find(", expected one of").unwrap_or(message.len());
     let (cause, keys) = message.split_at(keys_at);
     let is_missing = cause.starts_with("missing field");

@@ -101,7 +101,11 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     }
     let before = passkeys::comparable(&before);
     // An invalid file is sent unsigned, so that the node reports all of its problems at once.
-    let policy = parse(&text).ok().filter(|_| !flags.change.dry_run);
+    let policy = parse(&text).ok().filter(|policy| {
+        !flags.change.dry_run
+            && policy.problems().is_empty()
+            && policy.institution().problems().is_empty()
+    });
     let act = policy.map(|policy| Act::Policy(Box::new(policy), etag));
     let approval = match &act {
         Some(act) => {
