@@ -440,13 +440,13 @@ impl LineRouter {
         ((is_before && is_elsewhere) || was_declared_dead).then_some(terms.centre)
     }
 
-    /// Whether this node has applied its own removal. Its state is out of date from then on.
+    /// Whether this node knows of its own removal. Its state is out of date from then on.
     pub(crate) fn is_removed(&self) -> bool {
         let (state, id) = (self.node.main().state(), self.node.id());
-        state
+        let is_retired = state
             .centres()
-            .is_some_and(|all| all.retired.contains_key(&id))
-            && self.superseded().is_none()
+            .is_some_and(|all| all.retired.contains_key(&id));
+        (is_retired || self.node.monitor().has_missed_own_removal()) && self.superseded().is_none()
     }
 
     /// Converts a line's error. If the other centre was promoted, the refusal names that centre.

@@ -159,3 +159,22 @@ fn removed_node_that_still_runs_reports_its_removal_and_commands_avoid_it() {
         "{text}"
     );
 }
+
+#[test]
+fn node_that_was_removed_while_it_was_down_reports_its_removal() {
+    let mut cluster = Cluster::start();
+    cluster.wait_until_protected();
+    cluster.kill(&[5]);
+    run_as_both_operators(&cluster, &["node", "remove", "5", "--confirm", "5"]);
+    until("node 5 is taken out of the group", || {
+        PRIMARY
+            .into_iter()
+            .any(|node| cluster.log(node).contains("removing learners"))
+    });
+    cluster.spawn(&[5]);
+    until_ok("node 5 reports its removal", || {
+        let (_, text) = cluster.operator(&["status", "--node", "5"]);
+        let is_reported = text.contains("node 5 was removed") && text.contains("cannot know");
+        is_reported.then_some(()).ok_or(text)
+    });
+}

@@ -261,6 +261,20 @@ impl PeerMonitor {
         domain::primitives::encoding::decode(&self.report_ahead()?.open_session).ok()
     }
 
+    /// Whether this node was removed while it was down. It never receives that entry, so it still
+    /// lists itself as a member, but a peer that has applied more does not.
+    #[must_use]
+    pub fn has_missed_own_removal(&self) -> bool {
+        let id = self.local.id().0;
+        let omits_node = |report: &peer::GetNodeStatusResponse| {
+            !report.registered.is_empty() && !report.registered.contains(&id)
+        };
+        // The first test copies no report.
+        self.statuses.any(omits_node)
+            && self.local.centre().is_some()
+            && self.report_ahead().as_ref().is_some_and(omits_node)
+    }
+
     fn report_ahead(&self) -> Option<peer::GetNodeStatusResponse> {
         let main = self.local.main();
         let (own, applied) = (Some(main.wire_ref()), *main.applied().borrow());
