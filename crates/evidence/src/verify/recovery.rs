@@ -148,7 +148,9 @@ impl Objective {
         let gaps = crate::run::gaps(samples).into_iter();
         let method = match gaps.map(|(_, ms)| ms / 1_000).fold(0, u64::saturating_add) {
             0 => method,
-            seconds => format!("{method}; {seconds} s are unmeasured and may hide a longer outage"),
+            seconds => {
+                format!("{method}; it did not run for {seconds} s, which may hide a longer wait")
+            }
         };
         Self::new(Some(longest), Basis::Runner, method)
     }

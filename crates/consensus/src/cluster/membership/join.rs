@@ -200,8 +200,8 @@ async fn wipe_if_replaced(data: &Path, found: RolledBack, peers: &Peers) -> Resu
 /// The message for the operator when a node has lost its disk.
 pub(crate) fn lost_disk_message(node: NodeId) -> String {
     format!(
-        "the disk of node {node} is lost, so it cannot rejoin under this id; run \
-             tidemark node replace {node}"
+        "node {node} has an empty data folder, so it cannot rejoin under this id; correct `data` in \
+         its node.toml, or if its disk is lost, run tidemark node replace {node}"
     )
 }
 
