@@ -12,6 +12,7 @@ use crate::access::registration::{CallerId, Registration, Retired};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::rules::{self, Rules};
 use crate::apply::{Context, Effect};
 use crate::auth::portal::Portal;
 use crate::line::LineId;
@@ -170,6 +171,14 @@ pub fn recorded_until(state: &State) -> UnixMs {
     until
         .filter(|until| *until <= state.header.clock)
         .unwrap_or_default()
+}
+
+/// Whether the cluster began under rules that recorded no outages.
+#[must_use]
+pub fn has_unrecorded_past(state: &State) -> bool {
+    state.founding().is_some_and(|founding| {
+        !Rules::from_version(founding.rules_version.unwrap_or(rules::V1)).records_outages()
+    })
 }
 
 /// Returns the outages that last, at `now`, because operators have retired the last front end of a

@@ -9,7 +9,7 @@ use proto::auth::v1::ListLandingOptionsRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use serde_json::Value;
 
-use crate::cluster::{Cluster, tidemark, until, until_ok};
+use crate::cluster::{Cluster, tidemark, until, until_ok, with};
 use crate::failover::witness::harness::{
     EAST, SWITCH_TO_WEST, WEST, initialise, is_serving, succeed,
 };
@@ -29,11 +29,16 @@ fn start() -> Cluster {
     cluster
 }
 
+/// The command's JSON with these flags, or null if it printed none.
+pub(crate) fn history(cluster: &Cluster, flags: &[&str]) -> Value {
+    let (_, text) = cluster.operator(&with(&["history", "--output", "json"], flags));
+    let mut documents = serde_json::Deserializer::from_str(&text).into_iter::<Value>();
+    documents.next().and_then(Result::ok).unwrap_or_default()
+}
+
 /// The events of this kind, newest first.
 pub(crate) fn events(cluster: &Cluster, kind: &str) -> Vec<Value> {
-    let (_, text) = cluster.operator(&["history", "--output", "json"]);
-    let mut documents = serde_json::Deserializer::from_str(&text).into_iter::<Value>();
-    let list = documents.next().and_then(Result::ok).unwrap_or_default();
+    let list = history(cluster, &[]);
     let all = list["events"].as_array().into_iter().flatten();
     all.filter(|event| event["kind"] == kind).cloned().collect()
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use domain::apply::rules;
-use serde_json::Value;
 use server::node::Node;
 use tests::cluster::until;
 
 use super::runner::Runner;
 use super::stored::{reopen, unpack};
 use super::{fixtures, last_release, read, releases_with};
+use crate::audit::history::history;
 use crate::cluster::until_ok;
 
 /// The time between the recorded stop and the start, in the test of the outage.
@@ -92,17 +92,17 @@ fn history_bounds_the_outage_of_an_upgrade_with_all_nodes_stopped() {
             manifest.stopped_at = manifest.stopped_at.plus(DOWN_MS);
             let nodes = reopen(&runner, &manifest);
             until_ok(&format!("{archive} of {}", release.display()), || {
-                let (_, text) = runner.cluster.operator(&["history", "--output", "json"]);
-                let mut documents = serde_json::Deserializer::from_str(&text).into_iter::<Value>();
-                let history = documents.next().and_then(Result::ok).unwrap_or_default();
+                let history = history(&runner.cluster, &[]);
                 let event = &history["events"][0];
                 let ms = event["outage_ms"].as_u64().unwrap_or_default();
                 let is_recorded = event["sequence"] != 0 && event["ongoing"] == false;
                 let is_bound = event["outage"] == "at-most" && (DOWN_MS..2 * DOWN_MS).contains(&ms);
                 (event["kind"] == kind && is_recorded && is_bound)
                     .then_some(())
-                    .ok_or(text)
+                    .ok_or(history.to_string())
             });
+            let unseen = history(&runner.cluster, &[])["cannot_see"].to_string();
+            assert!(unseen.contains("before 0.6.0"), "{unseen}");
             for node in nodes.into_values() {
                 runner.people.runtime.block_on(node.stop());
             }

@@ -7,6 +7,7 @@ use serde_json::Value;
 use testkit::ports::free_address;
 
 use super::reader::{READER, Reader};
+use crate::audit::history::{events, history};
 use crate::cluster::{Cluster, until, until_ok};
 use crate::failover::witness::harness::{
     DRILL, EAST, WEST, Witness, advance, as_bob, create, initialise, is_serving,
@@ -69,7 +70,16 @@ pub(super) fn open_drill(cluster: &Cluster) {
 
 /// Checks that the latest event of this kind has a figure and a reason, and returns it.
 fn assert_has_outage(cluster: &Cluster, kind: &str) -> Value {
-    let event = crate::audit::history::events(cluster, kind).remove(0);
+    let event = events(cluster, kind).remove(0);
+    // Its outage may have begun before its record, but two adjacent periods do not both list it.
+    until("the event is in exactly one period", || {
+        let is_listed = |flag: &&str| {
+            let list = history(cluster, &[flag, event["time"].as_str().unwrap()]);
+            let mut all = list["events"].as_array().into_iter().flatten();
+            all.any(|one| one["kind"] == kind && one["sequence"] == event["sequence"])
+        };
+        ["--from", "--until"].into_iter().filter(is_listed).count() == 1
+    });
     assert!(event["outage_ms"].as_u64() > Some(1_500), "{event}");
     assert!(event["reason"].is_string(), "{event}");
     event
@@ -241,6 +251,9 @@ fn due_drill_is_approved_opened_and_abandoned_by_the_printed_commands() {
         .sees_with(&cluster, Code::ServiceDown, "approve its opening")
         .run_command(&cluster)
         .stays();
+    // The outage is not repeated as a problem of the timetable that affects nobody.
+    let findings = READER.status(&cluster)["findings"].to_string();
+    assert!(!findings.contains("is due but not open"), "{findings}");
     READER
         .sees_with(&cluster, Code::ServiceDown, "open it")
         .advises("command", "open it")

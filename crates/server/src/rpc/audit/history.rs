@@ -80,7 +80,7 @@ pub(super) async fn get(
         unread_until,
     } = Box::pin(scan(edge, &main, &state, until, limit)).await?;
     let has_enough = events.len() + outages.len() > limit;
-    events.retain(|event| Some(event.first.at) >= from);
+    events.retain(|event| Some(event.began()) >= from);
     outages.retain(|listed| Some(listed.outage.from) >= from);
     let truncated = events.len() + outages.len() > limit;
     let restored = edge.node().founding().restored.as_ref();
@@ -124,6 +124,7 @@ pub(super) async fn get(
             .map(|(_, line)| line)
             .collect(),
         truncated,
+        has_unrecorded_past: outage::has_unrecorded_past(&state),
         coverage: Some(wire::AuditCoverage { gaps }),
         archived_time: archived_until.filter(|_| is_archived).map(convert::time),
     })

@@ -63,16 +63,20 @@ pub async fn run(flags: &History, output: Output) -> Result<(), Failure> {
     if history.truncated {
         coverage.truncate();
     }
+    let mut unseen = UNSEEN.to_vec();
+    if history.has_unrecorded_past {
+        unseen.push("any fault while this cluster ran a release before 0.6.0");
+    }
     let mut list = json!({
-    "events": Vec::from_iter(history.events.iter().map(document)),
-    "cannot_see": UNSEEN,
+        "events": Vec::from_iter(history.events.iter().map(document)),
+        "cannot_see": unseen,
     });
     coverage.add_to(&mut list);
     output.list(&list, || table(&history.events))?;
     if !output.json() {
         output.note(&format!(
             "the nodes record no outage that is caused by: {}",
-            UNSEEN.join(", ")
+            unseen.join(", ")
         ));
     }
     if history.truncated {

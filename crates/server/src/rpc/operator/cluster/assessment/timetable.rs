@@ -32,7 +32,9 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
     for problem in calendar::lint_for_cluster(state, calendar, now) {
         let is_same = |one: &&mut Finding| {
             (one.code == Code::TimetableProblem && one.observed.ends_with(&problem.what))
-                || (one.code == Code::ServiceDown && problem.code == super::sessions::CLOSED)
+                || (one.code == Code::ServiceDown
+                    && [super::sessions::CLOSED, "SESSION_NOT_OPENED"]
+                        .contains(&problem.code.as_str()))
         };
         if let Some(reported) = findings.all.iter_mut().find(is_same) {
             reported.second_check = TIMETABLE;
