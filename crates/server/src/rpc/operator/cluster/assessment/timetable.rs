@@ -8,6 +8,7 @@ use proto::operator::v1::FindingImpact as Impact;
 
 use super::finding::{Finding, Findings, Step, some_of};
 use super::survey::Survey;
+use crate::edge::monitor::service::Service;
 
 const TIMETABLE: &str = "timetable";
 const HOLIDAYS: &str = "holidays";
@@ -28,19 +29,19 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
     // The main line learns only later that the secondary has opened a session without it.
     let is_opened = resume::unopened(state, now)
         .is_some_and(|due| survey.edge.node().unplanned().is_ordered(&due.id));
+    // An outage has a finding of its own, with the true effect.
+    let is_down = matches!(survey.service, Service::Down(..));
     let (mut errors, mut warnings) = (Vec::new(), Vec::new());
     for problem in calendar::lint_for_cluster(state, calendar, now) {
         let is_same = |one: &&mut Finding| {
             (one.code == Code::TimetableProblem && one.observed.ends_with(&problem.what))
-                || (one.code == Code::ServiceDown
-                    && [super::sessions::CLOSED, "SESSION_NOT_OPENED"]
-                        .contains(&problem.code.as_str()))
+                || (one.code == Code::ServiceDown && problem.code == super::sessions::CLOSED)
         };
         if let Some(reported) = findings.all.iter_mut().find(is_same) {
             reported.second_check = TIMETABLE;
         } else if problem.severity == Severity::Error {
             errors.push(problem.what);
-        } else if !(is_opened && problem.code == "SESSION_NOT_OPENED") {
+        } else if problem.code != "SESSION_NOT_OPENED" || !(is_opened || is_down) {
             warnings.push(problem.what);
         }
     }
