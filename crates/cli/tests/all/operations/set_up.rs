@@ -189,7 +189,8 @@ fn refused_init_leaves_no_file_and_prints_no_secret() {
         "web.key",
     );
     for (text, words) in [
-        ("", "no settings"),
+        ("", "is empty"),
+        ("# none yet", "no settings"),
         (
             "[mail.smtp]\npassword = 'hunter2'",
             "unknown field `password`",
