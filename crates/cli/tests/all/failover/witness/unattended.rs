@@ -60,7 +60,9 @@ fn both_centres_are_lost_in_turn_and_reinstatement_waits_for_a_rotated_key_i14()
     let keys = [EAST, WEST].map(|node| cluster.path(&format!("nodes/{node}/keys.toml")));
     rotate_key(&cluster, WEST);
     cluster.spawn(&[EAST]);
-    pass_minutes_until(&cluster, WEST, |text| text.contains("node 1 lacks key 3"));
+    pass_minutes_until(&cluster, WEST, |text| {
+        text.contains("node 1 lacks key 3") && text.contains("copy the key file to node 1")
+    });
     cluster.expect(
         &with(&REINSTATE, &["--dry-run"]),
         PRE_CHECK,
