@@ -1,7 +1,5 @@
 //! Tokens, and their validation by a back end.
 
-use std::time::{Duration, Instant};
-
 use client::{request, request_as, rpc};
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::{LogoutRequest, VerifyFactorResponse};
@@ -15,9 +13,6 @@ use crate::cluster::{Cluster, until};
 
 /// The client address that the front end reports for all users.
 pub const ADDRESS: &str = "192.0.2.10";
-
-/// The time within which every node must reject an ended token (S32).
-pub const EVERYWHERE_WITHIN: Duration = Duration::from_secs(1);
 
 /// An access token and its holder.
 #[derive(Debug, Clone)]
@@ -103,13 +98,21 @@ impl Cluster {
         }
     }
 
-    /// Like `wait_until_invalid`, but must finish within a second of `ended` (S32).
+    /// Asserts that each node of the serving centre reports the token as inactive when first asked
+    /// (S32). A check is linearizable by default, so no node may need time to learn of the end.
     ///
     /// # Panics
-    /// If a node accepts the token for longer.
-    pub async fn assert_invalid_at_once(&self, token: &Token, ended: Instant) {
-        self.wait_until_invalid(token).await;
-        assert!(ended.elapsed() < EVERYWHERE_WITHIN, "{:?}", ended.elapsed());
+    /// If a node accepts the token, or does not answer.
+    pub async fn assert_invalid_at_once(&self, token: &Token) {
+        let endpoints = drill::scenario::at(self.back(), &self.centre());
+        assert_eq!(endpoints.len(), 3);
+        let message = token.introspection_request(token.scope(), true);
+        for endpoint in endpoints.chunks(1) {
+            let introspect = rpc!(TokenServiceClient::introspect_token);
+            let response = send(endpoint, &message, introspect).await.unwrap();
+            let active = response.introspection.unwrap().active;
+            assert!(!active, "node {}", endpoint[0].node);
+        }
     }
 
     /// Logs out.

@@ -1,9 +1,8 @@
-//! Tests participants through the gRPC API. One operator can suspend one within a second; resuming
+//! Tests participants through the gRPC API. One operator can suspend one at once; resuming
 //! and deleting take two. A suspension on a branch goes on the must-repeat list.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use client::request;
 use drill::scenario::at;
 use proto::account::v1::{AccountStatus, Channel};
 use proto::admin::v1::ParticipantState;
@@ -16,8 +15,7 @@ use proto::token::v1::watch_revocations_response::Event;
 use proto::token::v1::{WatchRevocationsRequest, WatchRevocationsResponse};
 use tests::cast::{APP, CARD, CCMS_OTP, CHAN, CHEUNG, LAU, LEE, MAK, NG, OTP, TAM, WONG};
 use tests::cluster::{refused, until};
-use tests::token::EVERYWHERE_WITHIN;
-use tests::{By, Cluster, Person, Token};
+use tests::{By, Cluster, Person};
 use tonic::Streaming;
 
 /// The time limit for a stream to deliver an event.
@@ -28,25 +26,6 @@ const FIRM: &str = "C00001";
 async fn login_error(cluster: &Cluster, person: &'static Person, password: &str) -> String {
     let option = person.card_option();
     refused(cluster.log_in(person, option, password, By::Card).await)
-}
-
-/// Asserts that every serving node reports the tokens as inactive within a second of `ended`.
-async fn assert_revoked_everywhere(cluster: &Cluster, tokens: &[&Token], ended: Instant) {
-    let endpoints = at(cluster.back(), &cluster.centre());
-    assert_eq!(endpoints.len(), 3);
-    for endpoint in &endpoints {
-        for token in tokens {
-            let introspect_request = token.introspection_request(token.scope(), true);
-            let mut client = TokenServiceClient::new(endpoint.channel.clone());
-            let response = client
-                .introspect_token(request(introspect_request))
-                .await
-                .unwrap();
-            let active = response.into_inner().introspection.unwrap().active;
-            assert!(!active, "node {}", endpoint.node);
-        }
-    }
-    assert!(ended.elapsed() < EVERYWHERE_WITHIN, "{:?}", ended.elapsed());
 }
 
 async fn watch(cluster: &Cluster) -> Streaming<WatchRevocationsResponse> {
@@ -92,8 +71,9 @@ async fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23
     assert!(cluster.is_valid(&chan, chan.scope()).await);
 
     let done = cluster.suspend_firm(FIRM, false).await.unwrap();
-    let ended = Instant::now();
-    assert_revoked_everywhere(&cluster, &[&chan, &wong, &admin], ended).await;
+    for token in [&chan, &wong, &admin] {
+        cluster.assert_invalid_at_once(token).await;
+    }
     assert_eq!(done.carry_forward(), CarryForward::CarriedForward);
     assert!(
         cluster.is_valid(&other, other.scope()).await,
@@ -209,7 +189,7 @@ async fn resuming_or_deleting_a_firm_takes_two_operators_s34() {
     assert_eq!(cluster.delete_firm(1, FIRM).await.unwrap(), (1, 2));
     assert!(cluster.is_valid(&again, again.scope()).await);
     assert_eq!(cluster.delete_firm(2, FIRM).await.unwrap(), (2, 2));
-    assert_revoked_everywhere(&cluster, &[&again], Instant::now()).await;
+    cluster.assert_invalid_at_once(&again).await;
     let firm = cluster.firm(FIRM).await.unwrap();
     assert_eq!(firm.state(), ParticipantState::Deleted);
     assert_eq!(
@@ -242,7 +222,7 @@ async fn firm_suspension_on_a_branch_can_be_repeated_at_rollover_r44() {
     let tam = cluster.with_card(&TAM).await;
     let lau = cluster.with_card(&LAU).await;
     let done = cluster.suspend_firm(FIRM, false).await.unwrap();
-    assert_revoked_everywhere(&cluster, &[&chan], Instant::now()).await;
+    cluster.assert_invalid_at_once(&chan).await;
     assert_eq!(done.carry_forward(), CarryForward::DiscardedAtRollover);
     assert_eq!(
         login_error(&cluster, &CHAN, CARD).await,

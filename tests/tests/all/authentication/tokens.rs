@@ -20,7 +20,7 @@ use proto::token::v1::{
 use tests::calls::{call, send};
 use tests::cast::{CARD, CHAN, CHEUNG, LAU, LEE, NG, SIT, TAM, WONG};
 use tests::cluster::{EAST, refused};
-use tests::token::{ADDRESS, EVERYWHERE_WITHIN, Token};
+use tests::token::{ADDRESS, Token};
 use tests::{Cluster, Person, front_end};
 use tidemark::render::refusal;
 use tonic::{Code, Status, Streaming};
@@ -47,25 +47,6 @@ async fn introspect(
     response.into_inner().introspection.unwrap()
 }
 
-/// Asserts that every node reports the token as inactive within a second of `ended`.
-async fn assert_revoked_everywhere(cluster: &Cluster, token: &Token, ended: Instant) {
-    let endpoints = back_endpoints(cluster);
-    assert_eq!(endpoints.len(), 3);
-    for endpoint in endpoints {
-        while introspect(&endpoint, token.introspection_request(token.scope(), true))
-            .await
-            .active
-        {
-            assert!(
-                ended.elapsed() < EVERYWHERE_WITHIN,
-                "node {}",
-                endpoint.node
-            );
-        }
-    }
-    assert!(ended.elapsed() < EVERYWHERE_WITHIN, "{:?}", ended.elapsed());
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn logout_suspension_deletion_and_revocation_end_tokens_on_every_node_s32_s33() {
     let cluster = Box::pin(Cluster::start()).await;
@@ -88,16 +69,16 @@ async fn logout_suspension_deletion_and_revocation_end_tokens_on_every_node_s32_
         tokens.push(token);
     }
     cluster.log_out(&tokens[0]).await.unwrap();
-    assert_revoked_everywhere(&cluster, &tokens[0], Instant::now()).await;
+    cluster.assert_invalid_at_once(&tokens[0]).await;
     cluster.suspend_main(&LAU).await.unwrap();
-    assert_revoked_everywhere(&cluster, &tokens[1], Instant::now()).await;
+    cluster.assert_invalid_at_once(&tokens[1]).await;
     let delete = Act::Delete(Plain {});
     cluster
         .apply_change([&cheung, &sit], &LEE.resource(), delete)
         .await;
-    assert_revoked_everywhere(&cluster, &tokens[2], Instant::now()).await;
+    cluster.assert_invalid_at_once(&tokens[2]).await;
     assert_eq!(cluster.end_tokens_of(&cheung, &NG).await.unwrap(), 1);
-    assert_revoked_everywhere(&cluster, &tokens[3], Instant::now()).await;
+    cluster.assert_invalid_at_once(&tokens[3]).await;
     assert!(
         cluster.is_valid(&sit, sit.scope()).await,
         "other people's tokens must stay valid"
@@ -403,11 +384,11 @@ async fn users_can_list_and_revoke_their_own_tokens_but_not_those_of_others() {
     );
     assert!(cluster.is_valid(&by_app, by_app.scope()).await);
     assert_eq!(end_own(&cluster, &by_card, &app.token_id).await.unwrap(), 1);
-    assert_revoked_everywhere(&cluster, &by_app, Instant::now()).await;
+    cluster.assert_invalid_at_once(&by_app).await;
     assert!(cluster.is_valid(&by_card, by_card.scope()).await);
     // An empty id revokes all the person's tokens, including the one in use.
     assert_eq!(end_own(&cluster, &by_card, "").await.unwrap(), 1);
-    assert_revoked_everywhere(&cluster, &by_card, Instant::now()).await;
+    cluster.assert_invalid_at_once(&by_card).await;
     assert_eq!(
         refused(end_own(&cluster, &by_card, "").await),
         "TOKEN_EXPIRED"
@@ -478,10 +459,10 @@ async fn token_is_valid_only_for_its_application_and_scope_and_until_its_idle_ti
         "the idle token is still valid; this check does not count as activity"
     );
     cluster.serves_at("2023-06-10 18:16").await;
-    assert_revoked_everywhere(&cluster, &idle, Instant::now()).await;
+    cluster.assert_invalid_at_once(&idle).await;
     assert!(introspect(endpoint, query(&busy)).await.active);
     cluster.serves_at("2023-06-10 18:30").await;
-    assert_revoked_everywhere(&cluster, &busy, Instant::now()).await;
+    cluster.assert_invalid_at_once(&busy).await;
     // Activity reported to three nodes within a minute is recorded only once.
     assert_eq!(cluster.audited_kinds().await["TokenTouched"], 1);
     cluster.end().await;

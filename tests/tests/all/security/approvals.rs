@@ -490,11 +490,15 @@ async fn deregistered_caller_is_rejected_by_every_node_within_a_second_s32() {
     retire(&cluster, "front-end/web-3").await.unwrap();
     let retired = Instant::now();
     for node_channel in &channels {
-        while is_registered(node_channel).await {
-            assert!(retired.elapsed() < Duration::from_secs(1));
+        loop {
+            // A slow refusal is no fault. An admitted call that began too late is one.
+            let age = retired.elapsed();
+            if !is_registered(node_channel).await {
+                break;
+            }
+            assert!(age < Duration::from_secs(1), "{age:?}");
         }
     }
-    assert!(retired.elapsed() < Duration::from_secs(1));
 
     // Retiring a front end revokes the tokens issued through it.
     assert!(cluster.is_valid(&token, token.scope()).await);

@@ -1,15 +1,13 @@
 //! Checks the circular's externally visible requirements. Each function is named after the
 //! requirements that it covers. They run in order on one cluster, from Saturday to Monday.
 
-use std::path::Path;
-use std::time::Instant;
-
 use client::request;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::{ListLandingOptionsRequest, ListLandingOptionsResponse};
 use proto::line::v1::CarryForward;
 use proto::operator::v1::Answer;
+use std::path::Path;
 use tests::calls::call;
 use tests::cast::{
     APP, CARD, CARD_S2, CCMS_CARD, CCMS_OTP, CCMS_REPORTS, CHAN, CHEUNG, DMS_CARD, DMS_OTP, HO,
@@ -145,7 +143,7 @@ async fn r22_r25_r27_r29_a_card_login_has_both_scopes_and_ends_at_logout(cluster
         assert!(cluster.is_valid(&token, scope).await);
     }
     cluster.log_out(&token).await.unwrap();
-    cluster.assert_invalid_at_once(&token, Instant::now()).await;
+    cluster.assert_invalid_at_once(&token).await;
 }
 
 async fn r20_r26_r28_administrator_card_login_reaches_dms_functions(cluster: &Cluster) {
@@ -293,14 +291,14 @@ async fn r42_r43_r45_r47_r53_session_2_accepts_writes_and_flags_them_as_temporar
     let admin = cluster.with_card(&CHEUNG).await;
     let done = cluster.suspend(&admin, &NG).await.unwrap();
     assert_eq!(done.carry_forward(), gone, "R47");
-    cluster.assert_invalid_at_once(&ng, Instant::now()).await;
+    cluster.assert_invalid_at_once(&ng).await;
     // An emergency needs two commands: a permanent one on the main line, and one on the branch.
     let ho = cluster.with_card(&HO).await;
     let done = cluster.suspend_main(&HO).await.unwrap();
     assert_eq!(done.carry_forward(), CarryForward::CarriedForward);
     let done = cluster.suspend_serving(&HO).await.unwrap();
     assert_eq!(done.carry_forward(), gone);
-    cluster.assert_invalid_at_once(&ho, Instant::now()).await;
+    cluster.assert_invalid_at_once(&ho).await;
 }
 
 async fn r44_rollover_requires_must_repeat_decisions_and_is_idempotent_i8(cluster: &Cluster) {

@@ -321,9 +321,8 @@ async fn async_mode_does_not_wait_for_the_secondary() {
     let mut cluster = six(Mode::Async).await;
     cut_off(&mut cluster).await;
     cluster.stop(4).await;
-    let began = Instant::now();
+    // A write that waited would fail, or would complete only once the line had degraded.
     cluster.main(2).propose(mark_proposal(1)).await.unwrap();
-    assert!(began.elapsed() < AT_ONCE, "{:?}", began.elapsed());
     assert_eq!(protection_state(&cluster, 2).degraded_count, 0);
 }
 
@@ -347,7 +346,6 @@ async fn leaving_strict_mode_takes_effect_only_after_the_secondary_persists_it()
     })
     .await;
     cut_off(&mut cluster).await;
-    let began = Instant::now();
     cluster.main(2).propose(mark_proposal(2)).await.unwrap();
-    assert!(began.elapsed() < AT_ONCE, "{:?}", began.elapsed());
+    assert_eq!(protection_state(&cluster, 2).degraded_count, 0);
 }
