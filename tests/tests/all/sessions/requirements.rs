@@ -1,13 +1,14 @@
 //! Checks the circular's externally visible requirements. Each function is named after the
 //! requirements that it covers. They run in order on one cluster, from Saturday to Monday.
 
+use std::path::Path;
+
 use client::request;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::{ListLandingOptionsRequest, ListLandingOptionsResponse};
 use proto::line::v1::CarryForward;
 use proto::operator::v1::Answer;
-use std::path::Path;
 use tests::calls::call;
 use tests::cast::{
     APP, CARD, CARD_S2, CCMS_CARD, CCMS_OTP, CCMS_REPORTS, CHAN, CHEUNG, DMS_CARD, DMS_OTP, HO,

@@ -15,7 +15,7 @@ use crate::security::secrets::capture_log;
 
 const REVOKE: &str = "/oauth2/revoke";
 
-/// These cases make many calls, and with every level logged they would starve the nodes.
+/// The next test logs at trace level, which is too slow for the many calls of these cases.
 #[tokio::test(flavor = "multi_thread")]
 async fn codes_and_refresh_tokens_work_once() {
     let provider = Box::pin(Provider::start()).await;
@@ -23,7 +23,6 @@ async fn codes_and_refresh_tokens_work_once() {
         &provider,
         [
             code_that_is_redeemed_at_two_nodes_at_once_works_once,
-            public_client_needs_pkce_and_its_refresh_token_rotates,
             forgotten_refresh_token_ends_its_family_and_a_guess_does_not,
         ]
     );
@@ -39,6 +38,7 @@ async fn clients_authenticate_and_get_only_their_own_tokens_and_claims() {
         [
             code_is_bound_to_its_client_and_redirect_uri,
             client_assertion_works_once,
+            public_client_needs_pkce_and_its_refresh_token_rotates,
             introspection_reports_only_the_clients_own_tokens,
             revocation_ends_an_access_token_or_the_whole_grant,
             users_login_opens_neither_an_administrators_client_nor_one_that_needs_a_role,
