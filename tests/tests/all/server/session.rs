@@ -290,6 +290,34 @@ async fn setting_holidays_leaves_the_sessions_of_the_timetable_in_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn node_refuses_an_empty_timetable_or_holidays_file_and_only_a_comment_clears_them() {
+    let cluster = Cluster::small(Shape::TwoCentres).await;
+    let client = CalendarServiceClient::new(cluster.dial_operator(1, EAST));
+    let set = async |timetable: &str, holidays: Option<&str>| {
+        let request = SetTimetableRequest {
+            request_id: cluster.id(),
+            timetable_toml: timetable.to_owned(),
+            holidays: holidays.map(str::to_owned),
+            ..SetTimetableRequest::default()
+        };
+        let response = client.clone().set_timetable(request).await;
+        response.map(tonic::Response::into_inner)
+    };
+    for blank in ["", " \r\n", "\u{feff}\n"] {
+        for refused in [set(blank, None).await, set("", Some(blank)).await] {
+            let refused = refused.unwrap_err();
+            assert_eq!(reason(&refused), "BAD_TIMETABLE");
+            assert!(refused.message().contains("is empty"), "{refused:?}");
+        }
+    }
+    let kept = set("", Some("2023-06-12")).await.unwrap();
+    assert!(kept.sessions.iter().any(|session| session.session == S2));
+    let cleared = set("# none", Some("# none")).await.unwrap();
+    assert!(cleared.sessions.is_empty() && cleared.holidays.is_empty());
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn audit_listing_handles_invalid_and_extreme_page_sizes_and_page_tokens() {
     let cluster = Cluster::small(Shape::TwoCentres).await;
     let mut client = AuditServiceClient::new(cluster.dial_operator(1, EAST));

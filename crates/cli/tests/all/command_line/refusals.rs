@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::cluster::{ALL, Cluster, code_and_text, tidemark};
-use crate::exit::{ALREADY, PRE_CHECK, REFUSED};
+use crate::exit::{ALREADY, DONE, PRE_CHECK, REFUSED};
 
 /// Asserts that `text` contains all `words`.
 fn assert_contains(text: &str, words: &[&str]) {
@@ -299,6 +299,9 @@ fn invalid_timetable_or_policy_is_rejected_by_every_command_and_never_signed() {
         cluster.expect(&arguments, PRE_CHECK, &["there is no centre wset"]);
     }
     assert_eq!(cluster.operator(&["calendar", "show"]).1, before);
+    let file = write(folder.path(), "holidays.txt", "# none\n");
+    let clear = ["calendar", "set", "--holidays", &file];
+    cluster.expect(&clear, DONE, &["all holidays are removed"]);
 
     let (_, policy) = cluster.operator(&["policy", "show"]);
     let contact = policy

@@ -98,9 +98,20 @@ async fn get(
     })
 }
 
+/// Refuses the blank file that a failed export leaves, which would otherwise remove everything.
+fn not_blank(text: &str) -> Result<&str, Vec<calendar::Problem>> {
+    if decode::text::lossy(text.as_bytes()).trim().is_empty() {
+        return Err(vec![calendar::Problem {
+            at: "the file".to_owned(),
+            what: "it is empty; to remove everything, send a file with only a comment".to_owned(),
+        }]);
+    }
+    Ok(text)
+}
+
 /// Parses a timetable, and combines it with the current holidays.
 fn read(state: &State, text: &str) -> Result<Calendar, Vec<calendar::Problem>> {
-    let timetable = Timetable::parse(text)?;
+    let timetable = Timetable::parse(not_blank(text)?)?;
     // Require the `zone` key if the cluster is not in the default time zone. Otherwise omitting the
     // key would silently change the zone.
     let zone = state.calendar().zone.name();
@@ -136,7 +147,8 @@ fn requested_calendar(
     };
     if let Some(text) = &request.holidays {
         let zone = &calendar.as_ref().unwrap_or(state.calendar()).zone;
-        let holidays = Holidays::parse(text, zone, zone.day_of(now).map_or(0, Day::year));
+        let year = zone.day_of(now).map_or(0, Day::year);
+        let holidays = not_blank(text).and_then(|text| Holidays::parse(text, zone, year));
         match holidays {
             Ok(holidays) => {
                 if let Ok(calendar) = &mut calendar {

@@ -51,6 +51,10 @@ pub(super) fn print_notes(path: &Path, holidays: &Holidays, output: Output) {
 /// One date on each line. Nodes of every release read this form alike, so they store exactly the
 /// days that the command has shown.
 pub(super) fn plain_list(holidays: &Holidays) -> String {
+    if holidays.names.is_empty() {
+        // A node refuses an empty file.
+        return "# no holidays".to_owned();
+    }
     let days: Vec<String> = holidays.names.keys().map(Day::to_string).collect();
     days.join("\n")
 }
